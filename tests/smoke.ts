@@ -67,6 +67,11 @@ export const SMOKE_TESTS: Readonly<Record<string, readonly string[]>> = {
   "integration/probation/good_changes_test.ts": ["a change passes although a mirror fails"],
   "integration/rollback/rollback_test.ts": ["an edit of the bootstrap stays rolled back"],
 
+  // The desired plan
+  "integration/desired/requests_test.ts": ["a rollback supersedes a queued restart"],
+  "integration/desired/refusals_test.ts": ["status --check is critical"],
+  "integration/desired/binaries_test.ts": ["after a restart of epochd, a rollback restores"],
+
   // Configuration
   "integration/config/watch_test.ts": ["a ConfigMap update", "a deleted bootstrap"],
   "integration/config/named_files_test.ts": ["a changed file triggers a handoff"],
@@ -76,7 +81,7 @@ export const SMOKE_TESTS: Readonly<Record<string, readonly string[]>> = {
   // New binaries of Envoy and of epochd
   "integration/push/upgrade_test.ts": ["--watch-binary upgrades", "without --watch-binary a new binary"],
   "integration/push/probation_test.ts": ["a pushed binary is rolled back if it crashes"],
-  "integration/push/push_test.ts": ["a restarted supervisor runs the last pushed binary", "push is refused"],
+  "integration/push/push_test.ts": ["push is refused"],
   "compiled/upgrade_test.ts": ["upgrade --no-install"],
   "compiled/upgrade_refused_test.ts": ["an invalid bootstrap aborts the upgrade"],
 

@@ -139,7 +139,7 @@ export function toMarkdown(soak: Soak): string {
     "| trigger | triggered | done | failed | lost | preflight | fork to LIVE | handoff start to LIVE | LIVE to parent exit |",
     "|---|--:|--:|--:|--:|--:|--:|--:|--:|",
     ...tallyByTrigger(handoffs).map((row) => {
-      const cells = [row.preflight, row.start, row.live, row.cold].map(({ p50, p99 }) => `${p50} (${p99}) ms`);
+      const cells = [row.preflight, row.start, row.live, row.drained].map(({ p50, p99 }) => `${p50} (${p99}) ms`);
       return `| ${[row.trigger, row.asked, row.done, row.failed, row.lost, ...cells].join(" | ")} |`;
     }),
     "",

@@ -35,7 +35,7 @@ export function takeSample(
     segmentBytes: sharedMemoryFiles(epochd.baseId).reduce((sum, path) => sum + sizeOf(path), 0),
     stateFiles: stateFiles.length,
     stateBytes: stateFiles.reduce((sum, path) => sum + sizeOf(path), 0),
-    ledgerBytes: sizeOf(`${epochd.stateDir}/journal.json`),
+    ledgerBytes: sizeOf(`${epochd.stateDir}/journal.v2.json`),
     p50Ms,
     p99Ms,
     maxMs,

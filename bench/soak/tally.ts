@@ -58,7 +58,7 @@ export interface TriggerTally {
   readonly preflight: Quantiles;
   readonly start: Quantiles;
   readonly live: Quantiles;
-  readonly cold: Quantiles;
+  readonly drained: Quantiles;
 }
 
 export interface Quantiles {
@@ -95,7 +95,7 @@ export function tallyByTrigger(records: readonly HandoffRecord[]): TriggerTally[
       preflight: of("preflightMs"),
       start: of("startMs"),
       live: of("liveMs"),
-      cold: of("drainedMs"),
+      drained: of("drainedMs"),
     };
   });
 }

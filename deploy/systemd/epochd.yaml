@@ -13,8 +13,9 @@ services:
     cross_pod: true
     # Leaves the default base ID 0 free for another Envoy on this host.
     base_id: 1
-    # Enables `epochd push`. Changing this or metrics.listen later needs `systemctl restart epochd`.
-    # binary_dir: /var/lib/epochd/binaries
+    # Keeps a copy of each Envoy that has served, for a rollback, and enables `epochd push`. Changing this or
+    # metrics.listen later needs `systemctl restart epochd`.
+    binary_dir: /var/lib/epochd/binaries
 # metrics:
 #   listen: 0.0.0.0:9902
 api:

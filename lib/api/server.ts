@@ -50,6 +50,8 @@ export interface ApiOptions {
   readonly binaries: Binaries;
   readonly revisions: RevisionHistory;
   readonly rollback: Rollback;
+  /** Resolves once what has happened so far is in the journals. */
+  readonly flushJournal: () => Promise<void>;
   readonly log: Pick<Log, "supervisor">;
   readonly upgrade?: UpgradeControl;
   readonly limits?: Partial<ApiLimits>;

@@ -18,7 +18,6 @@ import {
 import { findLogPathOwnerProblem } from "../adapters/files/trusted_path.ts";
 import { readBootId } from "../adapters/system/proc_stat.ts";
 import type { ChosenBaseId } from "../cli/run_options.ts";
-import type { LoadedConfig } from "../config/load.ts";
 import type { LogConfig, RunConfig } from "../config/run_config.ts";
 import { serializeConfig } from "../config/fields/serialize.ts";
 import { type Log, mirrorFailuresToStderr, openLog, resolveLineOptions } from "../observe/log/log.ts";
@@ -29,7 +28,7 @@ import { runtime, version } from "../base/version.ts";
 import { Configuration } from "../runtime/configuration/configuration.ts";
 import { Supervisor } from "../runtime/supervisor.ts";
 import { watchAndReloadConfigFile } from "./config_watch.ts";
-import { connectRollback, resolveStartupConfig, type StartupConfig } from "./rollback_wiring.ts";
+import { connectRollback } from "./rollback_wiring.ts";
 import { Services } from "./services.ts";
 import { Supersession } from "./supersession.ts";
 import { connectToSystemd } from "./systemd_wiring.ts";
@@ -37,6 +36,7 @@ import { createSelfUpgradeController, isAwaitingHandover } from "./upgrade_wirin
 import { describeError } from "../base/errors.ts";
 import { recordCrash, recordHandoff } from "../runtime/journal/history.ts";
 import type { JournalStore } from "../runtime/journal/journal.ts";
+import type { ValidConfig } from "../config/load.ts";
 
 /** Timeout for flushing the log and cleaning up at exit, in case stderr or a file system is blocked. */
 const FLUSH_TIMEOUT_MS = 1_000;
@@ -58,16 +58,13 @@ const SUPERSESSION_FACTS: ReadonlySet<string> = new Set([
   "epoch_spawned",
 ]);
 
-type ValidConfig = Extract<LoadedConfig, { kind: "loaded" }>;
-
 /**
  * Runs the supervisor and resolves to its exit code. The code is 2 if a directory or ready marker is unusable.
  *
  * @param chosen The base ID that epochd selected, if any.
  */
 export async function runSupervisor(loaded: ValidConfig, chosen?: ChosenBaseId): Promise<number> {
-  const startup = await resolveStartupConfig(loaded);
-  const { config } = startup.loaded;
+  const { config } = loaded;
   const logFile = config.log.file === undefined ? undefined : new LogFile(config.log.file, findLogPathOwnerProblem);
   const logFileProblem = logFile?.open();
   const stderr = openLog(toLogOptions({ ...config.log, file: undefined }));
@@ -86,9 +83,8 @@ export async function runSupervisor(loaded: ValidConfig, chosen?: ChosenBaseId):
   if (config.configPath !== undefined) {
     log.supervisor({ kind: "config_loaded", path: config.configPath, services: names });
   }
-  if (startup.warning !== undefined) log.supervisor(startup.warning);
   if (chosen !== undefined) log.supervisor({ kind: "base_id_chosen", ...chosen });
-  const code = await superviseServices(startup, log, () => logFile?.reopen());
+  const code = await superviseServices(loaded, log, () => logFile?.reopen());
   log.supervisor({ kind: "supervisor_exited", exitCode: code });
   await log.flush(FLUSH_TIMEOUT_MS);
   return code;
@@ -116,9 +112,10 @@ function toLogOptions({ file, format, level }: LogConfig) {
   return { ...resolveLineOptions(format, file === undefined && Deno.stderr.isTerminal(), noColour), level };
 }
 
-async function superviseServices(startup: StartupConfig, log: ObservableLog, reopenLog: () => void): Promise<number> {
-  const { loaded, file, stateDir } = startup;
+async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopenLog: () => void): Promise<number> {
   const { config } = loaded;
+  // The first service's state directory also holds the state of the supervisor.
+  const { stateDir } = Object.values(config.services)[0]!;
   const bug = (where: string, error: unknown) => {
     const what = error instanceof Error ? error.stack ?? error.message : String(error);
     log.supervisor({ kind: "bug", problem: `${where}: ${what}` });
@@ -174,7 +171,6 @@ async function superviseServices(startup: StartupConfig, log: ObservableLog, reo
   const configuration: Configuration = new Configuration({
     loaded,
     runningServices,
-    file,
     journal,
     onApplied: (change) => revisions.onSettingsChanged(change),
     log: (fact) => log.supervisor(fact),
@@ -182,11 +178,10 @@ async function superviseServices(startup: StartupConfig, log: ObservableLog, reo
     applyApiConfig: (next): void => supersession.api?.updateClientCertificateRoles(next),
     isStopping: () => supervisor.status().stopping,
   }, serializeConfig(loaded.fields));
-  const { revisions, rollback } = connectRollback(runningServices, configuration, observatory, bug);
+  const { revisions, rollback } = connectRollback(runningServices, configuration, observatory);
   const upgrade = createSelfUpgradeController(
     supervisor,
     runningServices,
-    runningServices.binaries,
     configuration,
     (fact) => log.supervisor(fact),
   );
@@ -214,7 +209,7 @@ async function superviseServices(startup: StartupConfig, log: ObservableLog, reo
     supervisor.stop(source);
   };
   const reload = () => {
-    if (config.configPath === undefined || supervisor.isSuperseded) return supervisor.hotRestartAll("signal");
+    if (config.configPath === undefined || supervisor.isSuperseded) return supervisor.hotRestartAll();
     configuration.rereadFileAndRestartAllServices({ who: "SIGHUP", source: "signal" }).catch((error) =>
       bug("reload on SIGHUP", error)
     );
@@ -237,6 +232,7 @@ async function superviseServices(startup: StartupConfig, log: ObservableLog, reo
         binaries: runningServices.binaries,
         revisions,
         rollback,
+        flushJournal: async () => void await Promise.all([runningServices.flush(), revisions.list()]),
         upgrade,
         log,
         takeover: apiTakeover,
@@ -274,7 +270,7 @@ async function superviseServices(startup: StartupConfig, log: ObservableLog, reo
       supersession.close(),
       deferredStartup,
       runningServices.releaseWatchesAndReadyMarkers(),
-      rollback.whenFinished().then(() => revisions.list()),
+      revisions.list(),
     ];
     await Promise.race([Promise.all(last), new Promise((resolve) => setTimeout(resolve, FLUSH_TIMEOUT_MS))]);
   }

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { isAbsolute } from "node:path";
 import type { Command } from "commander";
 import { copyBootstrapIfPiped } from "../adapters/bootstrap/piped_bootstrap.ts";
 import { removeDefaultPaths } from "../adapters/files/default_paths.ts";
@@ -16,6 +17,8 @@ import { flagToEnvVarName, type FlagValues } from "../config/fields/flags.ts";
 import type { LoadedConfig } from "../config/load.ts";
 import { formatProblem, formatProblemValue } from "../config/rules/problem.ts";
 import { sanitiseLine } from "../observe/format.ts";
+import type { RunConfig } from "../config/run_config.ts";
+import { checkBootstrapAndBinaryPaths } from "../config/rules/paths.ts";
 
 export const runExamples = `
 Examples:
@@ -65,9 +68,11 @@ export async function replacePipeWithCopy<Flags extends FlagValues>(
 
 /** Prints the configuration's problems, or runs the supervisor if there are none. Resolves to the exit code. */
 export async function runSupervisorIfConfigValid(
-  { loaded, chosen }: ConfigFromFlags,
+  { loaded: given, chosen }: ConfigFromFlags,
   terminal: Terminal,
 ): Promise<number> {
+  const withoutFiles = given.kind === "refused" ? given.withoutFiles : undefined;
+  const loaded = withoutFiles && await hasCopiesOfMissingFiles(withoutFiles.config) ? withoutFiles : given;
   if (loaded.kind === "refused") {
     for (const problem of loaded.problems) terminal.err(`error: ${sanitiseLine(formatProblem(problem))}\n`);
     return exitCode.usage;
@@ -81,4 +86,23 @@ export async function runSupervisorIfConfigValid(
     await removeDefaultPaths(chosen.baseId, [apiSocket, ...Object.values(services).map(({ stateDir }) => stateDir)]);
   }
   return code;
+}
+
+/** Whether each unusable bootstrap and binary has served before, so that the start can fall back to the last good plan. */
+async function hasCopiesOfMissingFiles({ services }: RunConfig): Promise<boolean> {
+  const { JournalFile } = await import("../adapters/rollback/journal_file.ts");
+  const { hasSavedContent } = await import("../adapters/rollback/saved_plans.ts");
+  for (const config of Object.values(services)) {
+    const { envoyConfig, envoyPath, stateDir } = config;
+    const journal = await new JournalFile(stateDir).read();
+    const problems = checkBootstrapAndBinaryPaths(
+      envoyConfig,
+      isAbsolute(envoyPath) ? envoyPath : undefined,
+      envoyPath,
+      (key) => key,
+    );
+    const missing = problems.map(({ where }) => where === "envoy_config" ? "bootstrap" as const : "binary" as const);
+    if (!missing.every((name) => hasSavedContent(journal, name, config))) return false;
+  }
+  return true;
 }

@@ -8,24 +8,23 @@ import { createHiddenStatsLogger } from "../adapters/stats/hidden_stats_log.ts";
 import { prepareStateDir } from "../adapters/files/state_dir.ts";
 import { toCoreSettings } from "../config/core_settings.ts";
 import type { ServiceConfig } from "../settings/service_config.ts";
-import { type Epoch, type Plan, snapshotName } from "../core/model/epoch.ts";
-import type { TriggerSource } from "../core/model/event.ts";
+import type { Epoch } from "../core/model/epoch.ts";
 import type { Refusal } from "../core/model/refusal.ts";
 import type { Log } from "../observe/log/log.ts";
 import type { ConnectionCount, EnvoyScrape, ScrapeRequest } from "../observe/telemetry_source.ts";
-import type { PreflightOptions, RunningServices } from "../runtime/configuration/running_services.ts";
-import { BinarySymlinkManager } from "../runtime/binaries/switched_links.ts";
+import type { RunningServices } from "../runtime/configuration/running_services.ts";
 import type { Service } from "../runtime/service/service.ts";
 import type { Supervisor } from "../runtime/supervisor.ts";
-import { createServiceAdapters, type ServiceAdapters, type SupervisorIdentity } from "./assemble.ts";
+import { ServiceAdapters, type SupervisorIdentity } from "./assemble.ts";
 import { ServiceBinaries } from "./binary_switches.ts";
 import { Watches } from "./watches.ts";
-import type { Startup } from "../adapters/rollback/last_good_plan.ts";
-import { getBootstrapDigest } from "../runtime/rollback/revision.ts";
 import { JournalFile } from "../adapters/rollback/journal_file.ts";
-import { type JournalStore, listRevisions } from "../runtime/journal/journal.ts";
-import { refusalPolicy } from "../core/model/refusal_policy.ts";
-import { isReplaceablePod } from "../core/model/settings.ts";
+import type { JournalStore } from "../runtime/journal/journal.ts";
+import { decodeFlags, FILE_INPUTS } from "../core/model/inputs.ts";
+import type { RequestedChange, RequestOptions } from "../core/model/desired.ts";
+import { buildPreflightRequest, listContentInUse, observedInputs, previewPlan } from "../core/desired/plans.ts";
+import { initialState } from "../core/model/state.ts";
+import { isTransient } from "../core/model/refusal_policy.ts";
 
 interface ServiceEntry {
   config: ServiceConfig;
@@ -59,7 +58,7 @@ export class Services implements RunningServices {
     private readonly stateDir: string,
     readonly succeeds = false,
   ) {
-    this.binaries = new ServiceBinaries(supervisor, (fact) => log.supervisor(fact));
+    this.binaries = new ServiceBinaries(this);
   }
 
   /**
@@ -74,28 +73,21 @@ export class Services implements RunningServices {
     const stale = this.succeeds || config.slot !== undefined ? undefined : marker;
     const problem = await prepareStateDir(config.stateDir) ?? await stale?.removeStale();
     if (problem !== undefined) return problem;
-    const slots = await adapters.binaryStore?.createAndRepairDirectory();
+    const slots = await adapters.contents.store?.createAndRepairDirectory();
     if (slots !== undefined && "problem" in slots) return slots.problem;
     for (const what of slots?.repairs ?? []) {
       this.log.supervisor({ kind: "binary_store_repaired", service: name, what });
     }
-    const { shownDigest } = adapters;
-    const links = adapters.binaryStore &&
-      new BinarySymlinkManager(name, adapters.binaryStore, (fact) => this.log.supervisor(fact));
-    const ports = { ...adapters.ports, links };
-    const service = this.supervisor.add({ name, ports, settings: toCoreSettings(config), shownDigest });
+    const shownDigest = (digest: string) => adapters.contents.digests.getSha256IfHashed(digest);
+    const service = this.supervisor.add({ name, ports: adapters.ports, settings: toCoreSettings(config), shownDigest });
     this.#subscribeToEpochChanges(name, service, adapters);
-    const startup = await adapters.loadStartup();
-    this.#logFirstBootstrap(name, startup);
-    this.#logFirstBinary(name, config.envoyPath, startup, shownDigest);
-    const { rolledBack, first, differentLastGood: fallbackSnapshot } = startup;
-    const lastGood = await findLastGoodPlan(config, adapters, startup);
-    const firstStart = { snapshot: first?.snapshot };
-    service.submit({ kind: "last_good_found", rolledBack, lastGood, firstStart, fallbackSnapshot });
-    const watches = new Watches(config, service, adapters, (fact) => this.log.supervisor(fact));
+    const watches = new Watches(config, service, adapters.contents, (fact) => this.log.supervisor(fact));
     const envoyMetrics = new EnvoyMetrics(() => service.newest?.admin);
     const entry: ServiceEntry = { config, service, adapters, watches, envoyMetrics };
     this.#entries.set(name, entry);
+    const files = await adapters.contents.readFiles();
+    for (const subject of FILE_INPUTS) service.submit({ kind: "content", subject, content: files[subject], jitter: 0 });
+    service.submit({ kind: "saved_plans", ...await adapters.loadSavedPlans(files) });
     if (config.gateApproved !== undefined) {
       const { first, close } = watchApprovalFile(
         config.gateApproved,
@@ -114,37 +106,14 @@ export class Services implements RunningServices {
       // the other start first.
       await first;
     }
-    this.binaries.registerService(name, { service, adapters, links });
     return undefined;
   }
 
-  #logFirstBootstrap(service: string, { rolledBack: { bootstrap }, first, problem }: Startup): void {
-    if (first === undefined) return;
-    const { givenUp, from, snapshot } = first;
-    if (bootstrap !== undefined && snapshot !== undefined) {
-      const { digest: refused, refusal: { detail: why } } = bootstrap;
-      this.log.supervisor({ kind: "last_good_bootstrap_used", service, bootstrap: snapshot, refused, why });
-    }
-    if (givenUp !== undefined) {
-      this.log.supervisor({ kind: "approved_bootstrap_abandoned", service, bootstrap: givenUp });
-    }
-    if (from === "fleet") this.log.supervisor({ kind: "fleet_bootstrap_used", service, bootstrap: snapshot! });
-    if (from !== "configured" || givenUp !== undefined) return;
-    const why = problem ?? "no --gate-bootstrap is set";
-    this.log.supervisor({ kind: "started_unapproved", service, why });
-  }
-
-  #logFirstBinary(service: string, path: string, startup: Startup, shownDigest: (digest: string) => string): void {
-    const { rolledBack: { binary: file }, binaryProblem: problem } = startup;
-    if (problem !== undefined) this.log.supervisor({ kind: "last_good_unavailable", path, problem });
-    if (file?.lastGood === undefined) return;
-    const binary = shownDigest(file.lastGood.digest);
-    this.log.supervisor({ kind: "last_good_binary_used", service, path, binary, why: file.refusal.detail });
-  }
-
-  /** Returns why the next supervisor would run a binary that was rolled back, or undefined if it would not. */
-  async explainUnsavedBinary(name: string): Promise<string | undefined> {
-    return await this.#entries.get(name)?.adapters.lastGood.flush();
+  /** Resolves once the overrides and the last good plans are in the journals, and the binaries in the stores. */
+  async flush(): Promise<void> {
+    await Promise.all(
+      [...this.#entries.values()].flatMap(({ adapters }) => [adapters.plans.flush(), adapters.contents.finder.flush()]),
+    );
   }
 
   /**
@@ -152,7 +121,6 @@ export class Services implements RunningServices {
    * hashing does not delay the start.
    */
   #subscribeToEpochChanges(name: string, service: Service, adapters: ServiceAdapters): void {
-    const { closeBinaries, shownDigest } = adapters;
     const { supervisor, log } = this;
     const hashedBinaries = new Set<string>();
     const logHiddenStats = createHiddenStatsLogger(name, (fact) => log.supervisor(fact));
@@ -167,20 +135,19 @@ export class Services implements RunningServices {
     const unsubscribe = supervisor.subscribe(({ service: subject, fact }) => {
       if (subject !== name) return;
       if (fact.kind === "ended") return unsubscribe();
-      const isTransient = fact.kind === "preflight_refused" && refusalPolicy(fact.refusal).retry !== "never";
-      if (isTransient && service.newest === undefined) void adapters.lastGood.onTransientFailure();
+      const isPassing = fact.kind === "preflight_refused" && isTransient(fact.refusal);
+      if (isPassing && service.newest === undefined) void adapters.plans.onTransientFailure();
       if (fact.kind !== "epoch_live") return;
       if (service.newest !== undefined) {
-        void adapters.lastGood.onEpochLive(snapshotName(service.newest.plan));
+        void adapters.plans.onEpochLive(service.newest.plan.bootstrap);
         void checkHiddenStats(service.newest, HIDDEN_STATS_RETRIES);
         this.#warnIfDrainResetsStreams(name, service.newest);
       }
       supervisor.options.clock.after(HASH_AFTER_MS, () => {
-        const digest = service.newest?.plan.binaryDigest;
+        const digest = service.newest?.plan.binary;
         if (digest === undefined || hashedBinaries.has(digest)) return;
         hashedBinaries.add(digest);
-        void closeBinaries().then(() => {
-          const sha256 = shownDigest(digest);
+        void adapters.contents.digests.toSha256(digest).then((sha256) => {
           if (sha256 !== digest) log.supervisor({ kind: "executable_hashed", service: name, name: digest, sha256 });
         });
       });
@@ -190,7 +157,7 @@ export class Services implements RunningServices {
   /** Warns unless the previous epoch had the same problem. */
   #warnIfDrainResetsStreams(service: string, { number, version, plan }: Epoch): void {
     const { drainTimeMs = 0, bootstrapPath } = plan;
-    const envoyArgs = this.#entries.get(service)?.config.envoyArgs ?? [];
+    const { envoyArgs } = decodeFlags(plan.flags);
     if (!resetsStreamsInDrain({ version, drainTimeMs, bootstrapPath, envoyArgs })) {
       this.#warnedDrainTimes.delete(service);
     } else if (this.#warnedDrainTimes.get(service) !== drainTimeMs) {
@@ -217,7 +184,7 @@ export class Services implements RunningServices {
   }
 
   /**
-   * Releases the file watches and binary stores at exit, and removes the readiness files. Does not stop
+   * Releases the file watches at exit, finishes the writes, and removes the readiness files. Does not stop
    * any Envoy.
    */
   async releaseWatchesAndReadyMarkers(): Promise<void> {
@@ -225,10 +192,7 @@ export class Services implements RunningServices {
     this.stopWatches();
     // A removal of a readiness file may still be in progress. Removals run in order, so awaiting another one waits for
     // it.
-    await Promise.all([
-      ...all.flatMap(({ adapters: { marker, lastGood } }) => [marker?.remove(), lastGood.flush()]),
-      this.binaries.unregisterAllServices(),
-    ]);
+    await Promise.all([...all.map(({ adapters }) => adapters.marker?.remove()), this.flush()]);
   }
 
   getServiceState(name: string) {
@@ -238,24 +202,19 @@ export class Services implements RunningServices {
   async preflight(
     name: string,
     config: ServiceConfig,
-    { force, cold }: PreflightOptions = {},
+    { force, cold }: RequestOptions = {},
   ): Promise<Refusal | undefined> {
     const entry = this.getServiceState(name) === "running" ? this.#entries.get(name) : undefined;
     const adapters = entry?.adapters ?? this.#createAdapters(name, config);
-    const preflight = adapters.preflightForConfig(config);
+    const { preflight } = adapters.ports;
     const { signal } = new AbortController();
-    const newest = entry?.service.newest;
-    const full = await preflight.run({
-      depth: "full",
-      provenKeys: [],
-      joining: false,
-      hotRestartVersion: cold ? undefined : newest?.hotRestartVersion,
-      ...(force ? { force } : entry?.service.substitutes),
-    }, signal);
+    const state = entry?.service.state ?? initialState;
+    const plan = previewPlan(state, observedInputs(await adapters.contents.readFiles(config), config), force);
+    const full = await preflight.run(buildPreflightRequest(state, { plan, source: "api", force, cold }), signal);
     if (full.kind === "refused") return full.refusal;
     // A new service also needs a free base ID, unless it hot restarts from another pod's Envoy.
     if (entry !== undefined || config.crossPod) return undefined;
-    const first = await preflight.run({ depth: "first", provenKeys: [], joining: false }, signal);
+    const first = await preflight.run({ plan, depth: "first" }, signal);
     return first.kind === "refused" ? first.refusal : undefined;
   }
 
@@ -298,7 +257,7 @@ export class Services implements RunningServices {
     const entry = this.#entries.get(name);
     if (entry === undefined) return;
     entry.config = config;
-    entry.adapters.applyConfig(config);
+    entry.adapters.config = config;
     entry.service.enqueueSettingsChange(toCoreSettings(config));
     entry.watches.applyConfig(config);
   }
@@ -320,30 +279,32 @@ export class Services implements RunningServices {
     this.#entries.delete(name);
     entry.watches.close();
     const { marker } = entry.adapters;
-    void entry.service.ended.then(() => Promise.all([marker?.remove(), this.binaries.unregisterService(name)]));
+    void entry.service.ended.then(() => marker?.remove());
     this.supervisor.remove(name);
   }
 
-  trigger(name: string, source: TriggerSource, options: { readonly force: boolean; readonly gated: boolean }) {
-    return this.supervisor.trigger(name, source, options);
+  async request(name: string, request: RequestedChange & RequestOptions): Promise<string | undefined> {
+    const service = this.#entries.get(name)?.service;
+    if (service === undefined) return undefined;
+    const id = this.supervisor.createRequestId();
+    await service.request({ ...request, id });
+    return id;
   }
 
   #createAdapters(name: string, config: ServiceConfig): ServiceAdapters {
-    return createServiceAdapters(
-      config,
-      this.#chooseConcurrency(config),
-      this.self,
-      (fact) => {
+    return new ServiceAdapters(config, {
+      service: name,
+      concurrency: this.#chooseConcurrency(config),
+      self: this.self,
+      emit: (fact) => {
         if (fact.kind === "relay_failed") this.#relayFailures.set(name, this.countRelayFailures(name) + 1);
         this.log.supervisor(fact);
       },
-      this.#checks,
-      this.getJournal(config.stateDir),
-      async () =>
-        listRevisions(await this.getJournal().read()).flatMap(({ services }) =>
-          Object.values(services).map(getBootstrapDigest)
-        ),
-    );
+      checks: this.#checks,
+      journal: this.getJournal(config.stateDir),
+      history: this.getJournal(),
+      listInUse: (input) => listContentInUse(this.#entries.get(name)?.service.state ?? initialState, input),
+    });
   }
 
   #chooseConcurrency(config: ServiceConfig): number {
@@ -352,25 +313,4 @@ export class Services implements RunningServices {
     this.log.supervisor({ kind: "concurrency_chosen", concurrency, why: "the number of CPUs available to epochd" });
     return concurrency;
   }
-}
-
-/**
- * Returns the last good plan if the bootstrap file has other content, which has then not passed a probation. A new pod
- * or slot gets none: it must fail with a bad bootstrap, and the old one keeps serving.
- */
-async function findLastGoodPlan(
-  config: ServiceConfig,
-  { ports: { preflight } }: ServiceAdapters,
-  { differentLastGood: snapshot, rolledBack }: Startup,
-): Promise<Plan | undefined> {
-  if (snapshot === undefined || config.slot !== undefined || isReplaceablePod(toCoreSettings(config))) return undefined;
-  const request = {
-    depth: "full",
-    provenKeys: [],
-    joining: false,
-    snapshot,
-    binary: rolledBack.binary?.lastGood,
-  } as const;
-  const outcome = await preflight.run(request, new AbortController().signal);
-  return outcome.kind === "passed" ? outcome.plan : undefined;
 }

@@ -8,13 +8,14 @@ import { parseSocketLocation, supervisorSocketPath } from "../config/api_socket.
 import { isInPod } from "../config/core_settings.ts";
 import { runningExecutable } from "../install/executable_upgrade.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
-import type { Binaries } from "../runtime/binaries/binaries.ts";
 import type { Configuration } from "../runtime/configuration/configuration.ts";
 import type { Supervisor } from "../runtime/supervisor.ts";
 import { Upgrade } from "../runtime/upgrade/upgrade.ts";
 import type { UpgradeRefusal } from "../runtime/upgrade/upgrade_status.ts";
 import type { Services } from "./services.ts";
 import { relayExecutablePath, relayPathOf } from "../install/relay_location.ts";
+import { isRollbackPossible } from "../core/probation/rollback.ts";
+import { undoUnprovenPushes } from "../core/model/inputs.ts";
 
 /** Timeout of a status request to the new supervisor, so that a hung one does not delay the next poll for long. */
 const STATUS_TIMEOUT_MS = 2_000;
@@ -32,7 +33,6 @@ export function isAwaitingHandover(apiSocket: string): boolean {
 export function createSelfUpgradeController(
   supervisor: Supervisor,
   runningServices: Services,
-  binaries: Binaries,
   configuration: Configuration,
   emit: (fact: SupervisorFact) => void,
 ): Upgrade {
@@ -48,7 +48,6 @@ export function createSelfUpgradeController(
     }),
     checkConfiguration: async () =>
       refuseDuringProbation(runningServices, configuration) ??
-        await refuseIfBinarySwitchPending(binaries, Object.keys(running().services)) ??
         await precheckSuccessorConfig(runningServices, configuration),
     checkExecutable: async (executable, dryRun) => {
       const checked = await verifyEpochdSignature(executable, running().upgradePublicKeys) ??
@@ -75,29 +74,19 @@ export function createSelfUpgradeController(
 function refuseDuringProbation(services: Services, configuration: Configuration): UpgradeRefusal | undefined {
   for (const [name, { rollbackOn }] of Object.entries(configuration.running.config.services)) {
     const service = services.findService(name)?.service;
-    const { outcome, handoff, endsInMs = 0 } = service?.status().probation ?? {};
-    if (rollbackOn === "never" || outcome !== "running" || handoff === undefined) continue;
-    // After a reload without an edit there is nothing to roll back to.
-    if (service?.newest?.plan.key === service?.lastGood?.key) continue;
-    const detail = `service ${name} has a change on probation: try again in ${Math.ceil(endsInMs / 1000)} s`;
-    return { name: "busy", detail };
-  }
-  return undefined;
-}
-
-/**
- * Refuses an epochd upgrade while a newly pushed Envoy binary is on probation. The new supervisor would take
- * the uncommitted switch for a crash and roll the binary back.
- */
-async function refuseIfBinarySwitchPending(
-  binaries: Binaries,
-  services: readonly string[],
-): Promise<UpgradeRefusal | undefined> {
-  for (const service of services) {
-    const listed = await binaries.list(service);
-    if (listed?.kind !== "listed" || listed.list.probation === undefined) continue;
-    const detail = `service ${service} has a binary on probation: wait until that is over (see epochd binaries)`;
-    return { name: "busy", detail };
+    if (service === undefined) continue;
+    const { state } = service;
+    const { outcome, handoff, endsInMs = 0 } = service.status().probation ?? {};
+    // The new supervisor would take a push on probation for the cause of a crash, and undo it.
+    const isPushed = undoUnprovenPushes(state.overrides.binary) !== state.overrides.binary;
+    const isChanged = rollbackOn !== "never" && outcome === "running" && handoff !== undefined &&
+      isRollbackPossible(state);
+    if (!isPushed && !isChanged) continue;
+    const what = isPushed ? "a binary" : "a change";
+    return {
+      name: "busy",
+      detail: `service ${name} has ${what} on probation: try again in ${Math.ceil(endsInMs / 1000)} s`,
+    };
   }
   return undefined;
 }
@@ -122,14 +111,7 @@ async function precheckSuccessorConfig(
       detail: `an upgrade cannot apply the configuration (${cause ?? name}): ${detail}`,
     };
   }
-  for (const [name, config] of Object.entries(configuration.running.config.services)) {
-    if (runningServices.getServiceState(name) !== "running") continue;
-    const unsaved = await runningServices.explainUnsavedBinary(name);
-    if (unsaved !== undefined) {
-      const detail = `service ${name} would start ${config.envoyPath}, which was rolled back, because the last good ` +
-        `binary could not be saved (${unsaved}): replace that file first`;
-      return { name: "preflight_refused", detail };
-    }
-  }
+  // The new supervisor inherits the overrides through the journal.
+  await runningServices.flush();
   return undefined;
 }

@@ -40,7 +40,7 @@ async function validateServices(command: Command, terminal: Terminal): Promise<n
     const outcome = await runStandalonePreflight(config, { defaultConcurrency: countUsableCpus() });
     ok &&= outcome.kind === "passed";
     services[name] = outcome.kind === "passed"
-      ? { outcome: "valid", bootstrapDigest: outcome.plan.bootstrapDigest, filesUnchecked: outcome.filesUnchecked }
+      ? { outcome: "valid", bootstrapDigest: outcome.plan.bootstrap, filesUnchecked: outcome.filesUnchecked }
       : { outcome: "refused", refusal: outcome.refusal.name, detail: outcome.refusal.detail };
     if (json !== true) printOutcome(config, outcome, terminal);
   }
@@ -53,7 +53,7 @@ function printOutcome({ envoyConfig, envoyPath }: ServiceConfig, outcome: Prefli
   if (outcome.kind === "refused") {
     return terminal.err(toLine(`refused (${outcome.refusal.name}): ${outcome.refusal.detail}`));
   }
-  terminal.out(toLine(`bootstrap ${shortDigest(outcome.plan.bootstrapDigest)} is valid for ${envoyPath}`));
+  terminal.out(toLine(`bootstrap ${shortDigest(outcome.plan.bootstrap)} is valid for ${envoyPath}`));
   if (outcome.filesUnchecked !== undefined) {
     terminal.err(toLine(`warning: file-based xDS was not fully checked: ${outcome.filesUnchecked}`));
   }

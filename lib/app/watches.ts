@@ -1,27 +1,33 @@
+import { isDeepStrictEqual } from "node:util";
 import { NamedFilesWatch } from "../adapters/bootstrap/named_files_watch.ts";
 import type { ServiceConfig } from "../settings/service_config.ts";
 import { findFlagValue } from "../config/rules/envoy_args.ts";
-import type { WatchedFile } from "../core/model/event.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
-import { EarlyPreflight } from "../runtime/service/early_preflight.ts";
 import type { Service } from "../runtime/service/service.ts";
-import type { ServiceAdapters } from "./assemble.ts";
+import { decodeFlags, desiredPlan, NO_CONTENT, type WatchedFile } from "../core/model/inputs.ts";
+import { ServiceContents } from "../adapters/rollback/contents.ts";
 
-/** What is watched: the bootstrap, the binary, or the `files` that the bootstrap references. */
+/** What is observed: the bootstrap, the binary, or the `files` that the bootstrap references. */
 type WatchTarget = WatchedFile | "files";
 const WATCH_TARGETS: readonly WatchTarget[] = ["bootstrap", "binary", "files"];
 
-/** Watches one service's bootstrap, binary and referenced files, and submits their changes to the service. */
+/**
+ * Observes one service's files, and submits their changes to the service. The bootstrap and the binary are observed
+ * even if their changes are not applied, so that the status can say that they are pending.
+ */
 export class Watches {
   readonly #open = new Map<WatchTarget, () => void>();
   readonly #others: (() => void)[] = [];
+  #referenced: NamedFilesWatch | undefined;
 
   constructor(
     private config: ServiceConfig,
     private readonly service: Service,
-    private readonly adapters: ServiceAdapters,
+    private readonly contents: ServiceContents,
     private readonly emit: (fact: SupervisorFact) => void,
-  ) {}
+  ) {
+    service.onPlanChange(() => void this.#followPlans());
+  }
 
   /** Registers the close function of another watch, to be called by `close`. */
   addCloseCallback(close: () => void): void {
@@ -37,13 +43,9 @@ export class Watches {
     const before = this.config;
     this.config = config;
     for (const target of WATCH_TARGETS) {
-      if (this.#serializeWatchSettings(target, before) === this.#serializeWatchSettings(target, config)) continue;
-      const close = this.#open.get(target);
-      if (close !== undefined) {
-        close();
-        this.#open.delete(target);
-        if (target !== "files") this.service.submit({ kind: "unwatched", subject: target });
-      }
+      if (isDeepStrictEqual(getWatchSettings(target, before), getWatchSettings(target, config))) continue;
+      this.#open.get(target)?.();
+      if (target !== "files") this.service.submit({ kind: "unwatched", subject: target });
       this.#startWatch(target);
     }
   }
@@ -53,55 +55,48 @@ export class Watches {
     this.#open.clear();
   }
 
-  /** Returns a key that changes whenever the watch must be restarted, or undefined if the watch is disabled. */
-  #serializeWatchSettings(target: WatchTarget, config: ServiceConfig): string | undefined {
-    const path = this.#getWatchedPath(target, config);
-    if (path === undefined) return undefined;
-    const more = { bootstrap: [], binary: [config.envoyPath], files: config.envoyArgs }[target];
-    return JSON.stringify([path, more]);
-  }
-
-  #getWatchedPath(target: WatchTarget, config: ServiceConfig): string | undefined {
-    switch (target) {
-      case "bootstrap":
-        return config.watchConfig ? config.envoyConfig : undefined;
-      case "binary":
-        return config.watchBinary ? this.adapters.binaryStore?.currentPath ?? config.envoyPath : undefined;
-      case "files":
-        return config.watchFiles ? config.envoyConfig : undefined;
-    }
-  }
-
-  #startWatch(target: WatchTarget): void {
-    const { config, service, adapters } = this;
-    const path = this.#getWatchedPath(target, config);
-    if (path === undefined) return;
-    const early = new EarlyPreflight(
-      adapters.ports.preflight,
-      () => service.newest?.plan.key,
-      (refusal, checkedDigests) => service.submit({ kind: "checked_early", refusal, checkedDigests }),
+  #startWatch(subject: WatchTarget): void {
+    const { service, contents } = this;
+    const { path, isWatched } = getWatchSettings(subject, this.config);
+    if (subject === "files") return isWatched ? this.#watchReferencedFiles() : void this.#open.delete(subject);
+    const { close } = contents.createWatcher(subject, path).watch(
+      path,
+      (content) => service.submit({ kind: "content", subject, content, jitter: Math.random() }),
+      (mode, why) => isWatched && service.submit({ kind: "watch", subject, mode, why }),
     );
-    const watch = target === "files"
-      ? new NamedFilesWatch({
-        bootstrapPath: path,
-        configYaml: findFlagValue(config.envoyArgs, "--config-yaml"),
-        onWatchListChange: (files) => this.emit({ kind: "referenced_files_watched", service: service.name, files }),
-        onFileChange: (path) => {
-          service.submit({ kind: "referenced_file_changed", path, jitter: Math.random() });
-          early.startPreflight();
-        },
-      })
-      : adapters.createWatcher(target).watch(
-        path,
-        (content) => {
-          service.submit({ kind: "content", subject: target, content, jitter: Math.random() });
-          early.onWatchedFileChanged(content);
-        },
-        (mode, reason) => service.submit({ kind: "watch", subject: target, mode, why: reason }),
-      );
-    this.#open.set(target, () => {
-      watch.close();
-      early.cancelRunningPreflight();
-    });
+    this.#open.set(subject, close);
   }
+
+  #watchReferencedFiles(): void {
+    const { service } = this;
+    const watch = this.#referenced = new NamedFilesWatch({
+      onWatchListChange: (files) => this.emit({ kind: "referenced_files_watched", service: service.name, files }),
+      onFileChange: (path) => service.submit({ kind: "referenced_file_changed", path, jitter: Math.random() }),
+    });
+    this.#open.set("files", () => {
+      this.#referenced = undefined;
+      watch.close();
+    });
+    void this.#followPlans();
+  }
+
+  /** The serving plan counts too, because it becomes the desired one again if a refused edit is reverted. */
+  async #followPlans(): Promise<void> {
+    if (this.#referenced === undefined) return;
+    const { snapshots } = this.contents;
+    const listPlans = () => [desiredPlan(this.service.state), this.service.newest?.plan ?? []].flat();
+    for (const { bootstrap } of listPlans()) await snapshots.find(bootstrap);
+    const texts = listPlans().filter(({ flags }) => flags !== NO_CONTENT).flatMap(({ bootstrap, flags }) => [
+      new TextDecoder().decode(snapshots.get(bootstrap)?.bytes),
+      findFlagValue(decodeFlags(flags).envoyArgs, "--config-yaml") ?? "",
+    ]);
+    this.#referenced?.follow([...new Set(texts)]);
+  }
+}
+
+function getWatchSettings(target: WatchTarget, config: ServiceConfig): { path: string; isWatched: boolean } {
+  if (target === "files") return { path: "", isWatched: config.watchFiles };
+  return target === "bootstrap"
+    ? { path: config.envoyConfig, isWatched: config.watchConfig }
+    : { path: config.envoyPath, isWatched: config.watchBinary };
 }

@@ -53,7 +53,7 @@ export interface ConfigOrigin {
   readonly searchPath: string;
   /** The service to which per-service flags apply. Undefined if epochd.yaml defined several services at startup. */
   readonly flagService?: string;
-  /** Set for a rollback, which runs its own copies of the bootstrap and the binary. */
+  /** Skips the check that the bootstrap and the binary exist. */
   readonly allowsMissingFiles?: boolean;
 }
 
@@ -67,20 +67,27 @@ export type CheckedConfig =
   }
   | { readonly kind: "refused"; readonly problems: readonly Problem[] };
 
+export interface ValidConfig {
+  readonly kind: "loaded";
+  readonly config: RunConfig;
+  readonly fields: ConfigFields;
+  readonly origin: ConfigOrigin;
+  /** The content of epochd.yaml without flags applied. Empty if there is no file. */
+  readonly sections: Sections;
+  /** SHA-256 of epochd.yaml. */
+  readonly fileDigest?: string;
+  /** Whether epochd.yaml is reloaded automatically when it changes. */
+  readonly watchesFile: boolean;
+}
+
 export type LoadedConfig =
+  | ValidConfig
   | {
-    readonly kind: "loaded";
-    readonly config: RunConfig;
-    readonly fields: ConfigFields;
-    readonly origin: ConfigOrigin;
-    /** The content of epochd.yaml without flags applied. Empty if there is no file. */
-    readonly sections: Sections;
-    /** SHA-256 of epochd.yaml. */
-    readonly fileDigest?: string;
-    /** Whether epochd.yaml is reloaded automatically when it changes. */
-    readonly watchesFile: boolean;
-  }
-  | { readonly kind: "refused"; readonly problems: readonly Problem[] };
+    readonly kind: "refused";
+    readonly problems: readonly Problem[];
+    /** Set if the only problems are unusable bootstraps or binaries, for which a supervisor may have copies. */
+    readonly withoutFiles?: ValidConfig;
+  };
 
 /** The flag spellings and defaults of another command line than `epochd run`, such as that of `epochd envoy`. */
 export interface FlagDialect {
@@ -137,18 +144,15 @@ export async function loadRunConfig(
     flagService: names.length > 1 ? undefined : names[0] ?? defaultServiceName,
     configPath,
   };
-  const checked = validateConfigSections(sections, origin);
-  if (checked.kind === "refused") return checked;
+  const strict = validateConfigSections(sections, origin);
+  const checked = strict.kind === "checked"
+    ? strict
+    : validateConfigSections(sections, { ...origin, allowsMissingFiles: true });
+  if (checked.kind === "refused") return strict.kind === "refused" ? strict : checked;
   const { config, fields } = checked;
-  return {
-    kind: "loaded",
-    config,
-    fields,
-    origin,
-    sections,
-    fileDigest: file?.digest,
-    watchesFile: file !== undefined && values["watch-epochd-yaml"] !== false,
-  };
+  const watchesFile = file !== undefined && values["watch-epochd-yaml"] !== false;
+  const loaded = { kind: "loaded", config, fields, origin, sections, fileDigest: file?.digest, watchesFile } as const;
+  return strict.kind === "refused" ? { ...strict, withoutFiles: loaded } : loaded;
 }
 
 /**

@@ -30,11 +30,6 @@ import {
 } from "./probation/probation.ts";
 import { onTrafficSample, queryTraffic } from "./probation/sampling.ts";
 import {
-  dropTakeoverRequestIfAlreadyServing,
-  onSlotFileChanged,
-  requeueUnansweredTakeovers,
-} from "./triggers/desired_slot.ts";
-import {
   enterHandingOver,
   enterSuperseded,
   exitSupersededOnceDrained,
@@ -47,25 +42,36 @@ import { handleEventDuringHandoff } from "./handoff/replacing.ts";
 import { forwardPendingLogReopenSignal, handleServing } from "./serving/serving.ts";
 import { killHungEpoch } from "./serving/hang.ts";
 import { beginEpochZero } from "./lifecycle/recovery.ts";
-import { onLinksWritten, settleBinarySymlinks } from "./probation/binary_symlinks.ts";
-import { onSettingsChanged, onWatchRemoved } from "./serving/settings_change.ts";
-import { clearQueuedTriggersWaitReason, startQueuedHandoffIfUnblocked } from "./handoff/scheduling.ts";
-import { onApprovalsRead, retryIfApprovedAgain } from "./gate/approval.ts";
+import { onSettingsChanged } from "./serving/settings_change.ts";
+import { startQueuedHandoffIfUnblocked } from "./handoff/scheduling.ts";
+import { onApprovalsRead } from "./gate/approval.ts";
 import {
   continueShutdownOnceDrained,
   enterStopping,
   handleEventDuringShutdown,
   onStopRequested,
 } from "./lifecycle/shutdown.ts";
+import { updateKeptSockets } from "./lifecycle/kept_sockets.ts";
 import {
+  dropTakeoverRequestIfAlreadyServing,
+  onSlotFileChanged,
+  queueTakeover,
+  requeueUnansweredTakeovers,
+} from "./coordination/desired_slot.ts";
+import {
+  observeFiles,
   onContentRead,
   onDebounceElapsed,
   onReferencedFileChanged,
-  queueTrigger,
-  recordBackgroundCheckFailure,
-} from "./triggers/triggers.ts";
-import { updateKeptSockets } from "./lifecycle/kept_sockets.ts";
-import { joinOrReplaceHandoff } from "./handoff/overtaking.ts";
+  setWatchMode,
+} from "./desired/files.ts";
+import { acceptObservedInputs, onRequest, reportRolledBackInputs } from "./desired/requests.ts";
+import { giveUpHopelessRollback, restoreLastGood } from "./probation/rollback.ts";
+import { onPlanChecked, onRetryDue } from "./desired/retry.ts";
+import { onSavedPlansRead } from "./desired/start.ts";
+import { overtakeHandoff } from "./handoff/overtaking.ts";
+import { reconcile, saveChangedOverrides } from "./desired/reconcile.ts";
+import { updateQueuedChange } from "./desired/queue.ts";
 
 /**
  * The steps that run after every event, in this order. Each brings one part of the state in line with the phase, so
@@ -79,11 +85,9 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
   endProbationIfNotServing,
   failProbationIfHung,
   endProbationIfDue,
-  retryIfApprovedAgain,
-  // This starts writing the binary store's `current` and `previous` symlinks, which the next preflight must wait for.
-  settleBinarySymlinks,
-
-  joinOrReplaceHandoff,
+  reconcile,
+  overtakeHandoffAndReconcile,
+  giveUpHopelessRollback,
   // The last step that can change the phase. All that follow must see the phase that it chose.
   startQueuedHandoffIfUnblocked,
 
@@ -93,12 +97,19 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
   forwardPendingLogReopenSignal,
   requeueUnansweredTakeovers,
   updateKeptSockets,
-
+  saveChangedOverrides,
   // The last two steps publish the difference between `before` and the final state. The ready marker is written first,
   // because a peer removes its own marker when it reads that this supervisor is Ready.
   updateReadiness,
   publishChangesToPeers,
 ];
+
+/** A handoff that ends here may leave the desired plan unapplied, so that has to be compared again. */
+function overtakeHandoffAndReconcile(b: StepBuilder): void {
+  const { state } = b;
+  overtakeHandoff(b);
+  if (b.state !== state) reconcile(b);
+}
 
 /** Handles one event. A service that has ended ignores all events. */
 export function transition(state: State, event: Event, settings: Settings): Step {
@@ -117,26 +128,31 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
   switch (event.kind) {
     case "start":
       if (b.state.phase.kind !== "idle") return;
+      acceptObservedInputs(b);
+      reportRolledBackInputs(b);
       if (b.settings.slot !== undefined) return enterStandingBy(b);
       return b.settings.crossPod ? beginJoining(b, 0) : beginFirstStart(b);
-    case "trigger":
-      return queueTrigger(b, event.trigger);
+    case "request":
+      return onRequest(b, event.request, event.files);
+    case "takeover":
+      observeFiles(b, event.files);
+      return queueTakeover(b, event.request);
     case "content":
       return onContentRead(b, event.subject, event.content, event.jitter);
     case "referenced_file_changed":
       return onReferencedFileChanged(b, event.path, event.jitter);
-    case "checked_early":
-      return recordBackgroundCheckFailure(b, event.refusal, event.checkedDigests);
+    case "plan_checked":
+      return onPlanChecked(b, event.plan, event.refusal);
     case "watch":
-      b.set({ watch: { ...b.state.watch, [event.subject]: event.mode } });
+      setWatchMode(b, event.subject, event.mode);
       return b.report({ kind: "watch_changed", subject: event.subject, mode: event.mode, why: event.why });
     case "unwatched":
-      return onWatchRemoved(b, event.subject);
+      return setWatchMode(b, event.subject, undefined);
     case "slot_named":
       return onSlotFileChanged(b, event.slot);
-    case "last_good_found":
-      b.set({ rolledBack: event.rolledBack, firstStart: event.firstStart ?? b.state.firstStart });
-      return b.set({ lastGood: b.state.lastGood ?? event.lastGood, fallbackSnapshot: event.fallbackSnapshot });
+    case "saved_plans":
+      restoreLastGood(b, event.lastGood);
+      return onSavedPlansRead(b, event);
     case "approvals":
       return onApprovalsRead(b, event.approvals);
     case "settings":
@@ -158,10 +174,6 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
       return dispatchToPhase(b, event);
     case "marker":
       return onReadyMarkerWriteResult(b, event.problem);
-    case "binary_not_kept":
-      return b.report({ kind: "binary_not_kept", problem: event.problem });
-    case "links_written":
-      return onLinksWritten(b, event.hasPendingSwitch === true);
     case "published":
       return onPeerFilesWriteResult(b, event.problem);
     case "timer":
@@ -190,7 +202,8 @@ function onTimer(b: StepBuilder, event: Event, name: TimerName): void {
     case "debounce_max":
       return onDebounceElapsed(b);
     case "jitter":
-      return clearQueuedTriggersWaitReason(b);
+      // Clearing the reason makes the scheduler set the timer again if it fired slightly early.
+      return updateQueuedChange(b, { waitReason: undefined });
     case "probation":
       return onProbationElapsed(b);
     case "marker":
@@ -198,7 +211,7 @@ function onTimer(b: StepBuilder, event: Event, name: TimerName): void {
     case "heartbeat":
       return publishEpochToPeers(b);
     case "retry":
-      return queueRetry(b);
+      return onRetryDue(b);
     case "drain_poll":
       return pollDrainingEpochs(b);
     case "traffic":
@@ -251,13 +264,6 @@ function enterPhase(b: StepBuilder, change: PhaseChange): void {
     case "supersede":
       return enterSuperseded(b, change);
   }
-}
-
-function queueRetry(b: StepBuilder): void {
-  const { retry } = b.state;
-  if (retry === undefined) return;
-  const { when, isGated = false } = retry;
-  queueTrigger(b, { source: "retry", requests: [], when, force: false, isGated, jitter: 0 });
 }
 
 function onPeerFilesWriteResult(b: StepBuilder, problem: string | undefined): void {

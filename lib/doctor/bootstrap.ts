@@ -8,7 +8,6 @@ import { findFlagValue } from "../config/rules/envoy_args.ts";
 import { readEnvoyVersion } from "../adapters/envoy/restricted_admin.ts";
 import { parseBootstrapYaml } from "../adapters/bootstrap/bootstrap_yaml.ts";
 import { MAX_SAFE_DRAIN_TIME_MS, resetsStreamsInDrain, STREAM_RESET_FIX } from "../adapters/envoy/stream_resets.ts";
-import { createBinaryStore } from "../adapters/binary_store/binary_store.ts";
 import { readTextSync } from "../base/content.ts";
 import { formatDuration } from "../base/duration.ts";
 import { extractEnvoyReleaseNumber, isEnvoyAtLeast } from "../core/model/epoch.ts";
@@ -37,9 +36,7 @@ export async function checkUdpListenersAndFetchTimeouts(
   const raw = findNonQuicUdpListeners(bootstraps);
   // UDP packet loss depends on the Envoy version of the next handoff's parent: the serving Envoy, or else the binary
   // that would be started.
-  const version = raw.length === 0
-    ? undefined
-    : serving?.identity?.version ?? await readEnvoyVersion(await resolveEnvoyBinary(config));
+  const version = raw.length === 0 ? undefined : serving?.identity?.version ?? await readEnvoyVersion(config.envoyPath);
   return [
     { check: "udp", ...checkUdpListeners(bootstraps, raw, version, config.udpParentShutdownTimeMs) },
     { check: "control_plane", ...checkFetchTimeouts(bootstraps, config.liveTimeoutMs) },
@@ -52,7 +49,7 @@ export async function checkStreamsSurviveDrain({ config, serving }: CheckedServi
   const setting = `drain_time ${formatDuration(drainTimeMs)}`;
   const survive = ok(`WebSocket and CONNECT streams survive ${setting}`);
   if (drainTimeMs <= MAX_SAFE_DRAIN_TIME_MS) return survive;
-  const versions = [serving?.identity?.version, await readEnvoyVersion(await resolveEnvoyBinary(config))]
+  const versions = [serving?.identity?.version, await readEnvoyVersion(config.envoyPath)]
     .filter((version) => version !== undefined);
   if (versions.length === 0) {
     return unknown(`Envoy 1.40 and later reset WebSocket streams with ${setting}, and the version is unknown`);
@@ -62,11 +59,6 @@ export async function checkStreamsSurviveDrain({ config, serving }: CheckedServi
     `Envoy ${extractEnvoyReleaseNumber(affected)} resets WebSocket and CONNECT streams in the last third of ${setting}`,
     STREAM_RESET_FIX,
   );
-}
-
-async function resolveEnvoyBinary(config: CheckedService["config"]): Promise<string> {
-  const found = await createBinaryStore(config)?.resolveExecutable();
-  return found?.kind === "found" ? found.path : config.envoyPath;
 }
 
 function readParsedBootstraps(path: string, configYaml: string | undefined): readonly JsonObject[] | undefined {

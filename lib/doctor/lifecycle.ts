@@ -46,3 +46,14 @@ export function checkRolledBackFiles({ supervisor }: CheckedService): readonly C
     warn(`${path} was rolled back, so no restart applies it`, HOW_TO_REAPPLY)
   );
 }
+
+/** Warns if a binary that has been replaced could not be restored. Nothing replaces the binary in a pod's image. */
+export function checkBinaryCanBeRestored(
+  { config: { binaryDir, envoyPath }, inPod }: CheckedService,
+): readonly CheckResult[] {
+  if (binaryDir !== undefined || inPod) return [];
+  return [warn(
+    `once ${envoyPath} is replaced, the previous Envoy cannot be rolled back to`,
+    "set binary_dir, where epochd then keeps a copy, and restart epochd",
+  )];
+}

@@ -1,4 +1,3 @@
-import { createBinaryStore } from "../adapters/binary_store/binary_store.ts";
 import { checkAddressesBindable } from "../adapters/preflight/address_check.ts";
 import { readHotRestartSockets } from "../adapters/envoy/hot_restart_sockets.ts";
 import { runStandalonePreflight } from "../adapters/preflight/standalone_preflight.ts";
@@ -11,13 +10,11 @@ import { type CheckedService, type CheckResult, fail, type Finding, ok, unknown 
 
 /** Runs a handoff's preflight on the binary and the bootstrap now on disk. */
 export async function checkPreflight({ config, serving, root }: CheckedService): Promise<readonly Finding[]> {
-  const binaryStore = createBinaryStore(config);
   const admins = new AdminListeners(new EpochDirectories(config.stateDir, config.baseId));
   const servingVersion = serving?.identity?.hotRestartVersion;
   const outcome = await runStandalonePreflight(config, {
     defaultConcurrency: serving?.identity?.concurrency ?? countUsableCpus(root),
     hotRestartVersion: servingVersion,
-    executable: binaryStore && (() => binaryStore.resolveExecutable()),
     checkBindable: (addresses, executable) =>
       checkAddressesBindable(
         addresses.filter(({ of, socket }) => of !== "admin" || !admins.mayBeHeldByPredecessor(socket)),
@@ -31,7 +28,7 @@ export async function checkPreflight({ config, serving, root }: CheckedService):
     const { plan, filesUnchecked: why } = outcome;
     const resources = why === undefined ? [] : [unknown(`file-based xDS was not fully checked: ${why}`)];
     return [
-      ...buildPassedFindings(plan.bootstrapDigest, plan.binaryPath, servingVersion),
+      ...buildPassedFindings(plan.bootstrap, plan.binaryPath, servingVersion),
       ...resources.map((result) => ({ check: "resources", ...result })),
     ];
   }

@@ -16,7 +16,7 @@ import { checkReferencedFilesAreReloaded } from "./referenced_files.ts";
 import { checkPreflight } from "./preflight.ts";
 import { checkSharedMemorySegment, checkShmDir } from "./shared_memory.ts";
 import { checkRelayInstalled } from "./relay.ts";
-import { checkDrainAndShutdownTimeouts, checkRolledBackFiles } from "./lifecycle.ts";
+import { checkBinaryCanBeRestored, checkDrainAndShutdownTimeouts, checkRolledBackFiles } from "./lifecycle.ts";
 import { checkPidLimitFitsTwoEnvoys, checkWorkerCount } from "./workers.ts";
 import { describeError } from "../base/errors.ts";
 
@@ -44,6 +44,7 @@ const checks: Readonly<Record<string, Check>> = {
   watchdog: checkListenersAreWatched,
   named_files: checkReferencedFilesAreReloaded,
   rolled_back: checkRolledBackFiles,
+  binary_dir: checkBinaryCanBeRestored,
   state_dir: checkStateDir,
   ready_marker: checkReadyMarker,
 };

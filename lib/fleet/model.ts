@@ -95,6 +95,8 @@ export type SlotStatus =
     readonly bootstrap: string;
     readonly liveForMs: number;
     readonly probation: NodeProbation;
+    /** Set if the sync status is `failing`. */
+    readonly whyFailing?: string;
     readonly refusals: readonly RefusedChange[];
   }
   | {
@@ -112,7 +114,7 @@ export type SlotStatus =
   | { readonly kind: "busy"; readonly phase: string; readonly refusals: readonly RefusedChange[] }
   | { readonly kind: "silent"; readonly problem: string };
 
-/** A change that epochd refused and will not retry automatically. */
+/** A change that epochd has refused or rolled back. */
 export interface RefusedChange {
   /** The refusal's name, such as `bootstrap_invalid`. */
   readonly name?: string;

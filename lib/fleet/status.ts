@@ -56,7 +56,7 @@ const member = z.object({
   liveAt: z.iso.datetime().optional(),
   probation: z.string().optional().describe("none, running, passed, failed, unknown or rolled_back"),
   drains: z.boolean().optional().describe("whether a previous epoch is still draining"),
-  refusals: count.optional().describe("number of changes that epochd refused and will not retry automatically"),
+  refusals: count.optional().describe("number of changes that epochd has refused or rolled back"),
   problem: z.string().optional(),
 });
 

@@ -37,11 +37,13 @@ const serviceSchema = z.object({
     why: text.default(""),
     rollback: z.object({ kind: word }).optional(),
   }).optional(),
+  sync: z.object({ state: word, why: text.optional() }).optional(),
   refused: z.array(z.object({
     refusal: z.object({ name: word.optional(), detail: text }),
     bootstrapDigest: word.optional(),
     rolledBackFile: text.optional(),
     mark: word.optional(),
+    // epochd 0.3.0, which a node runs until the rollout reaches it, also lists obsolete refusals.
     isCurrent: z.boolean().optional(),
   })).max(100).default([]),
 });
@@ -66,8 +68,21 @@ function parseService(value: unknown): SlotStatus {
   return { kind: "silent", problem: `its status is invalid: ${path.join(".")}: ${message}` };
 }
 
-function toContainerStatus({ phase, step, note = "", epochs, draining, probation, refused }: Service): SlotStatus {
-  const refusals = refused.filter(({ isCurrent }) => isCurrent !== false).map(toRefusedChange);
+/** The refusals whose cause may be the control plane or another pod. epochd tries again, so a rollout waits. */
+const NOT_OF_THE_CONTENT = [
+  "control_plane_silent",
+  "control_plane_unreachable",
+  "handoff_elsewhere",
+  "resource_rejected",
+  "successor_incomplete",
+];
+
+function toContainerStatus(
+  { phase, step, note = "", epochs, draining, probation, sync, refused }: Service,
+): SlotStatus {
+  const refusals = refused
+    .filter(({ isCurrent, refusal }) => isCurrent !== false && !NOT_OF_THE_CONTENT.includes(refusal.name ?? ""))
+    .map(toRefusedChange);
   if (phase === "standing_by") {
     const able = step === "able" ? "yes" : step === "unable" ? "no" : "unknown";
     return {
@@ -91,6 +106,7 @@ function toContainerStatus({ phase, step, note = "", epochs, draining, probation
     bootstrap: newest.bootstrapDigest,
     liveForMs: newest.liveForMs,
     probation: toNodeProbation(probation),
+    ...(sync?.state === "failing" ? { whyFailing: sync.why ?? "it has failed its probation" } : {}),
     refusals,
   };
 }

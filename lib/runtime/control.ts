@@ -6,11 +6,11 @@
 
 import type { ServiceStatus } from "../core/status/status.ts";
 import type { Refusal } from "../core/model/refusal.ts";
-import type { Trigger, TriggerSource } from "../core/model/event.ts";
 import type { ConfigSummary } from "./configuration/config_summary.ts";
 import type { ConnectionCount } from "../observe/telemetry_source.ts";
 import type { Observer, RecordedFact } from "../observe/record.ts";
 import type { UpgradeStatus } from "./upgrade/upgrade_status.ts";
+import type { RequestOptions } from "../core/model/desired.ts";
 
 export interface SupervisorStatus {
   readonly version: string;
@@ -29,14 +29,8 @@ export interface SupervisorStatus {
   readonly upgrade?: UpgradeStatus;
 }
 
-/**
- * Options of a restart. `force` proceeds even if the control plane is unreachable, `cold` makes it a cold restart,
- * and `gated` waits for the fleet gate's approval.
- */
-export interface RestartOptions extends Pick<Trigger, "rollbackTo" | "isBinarySwitch" | "isSettingsChange"> {
-  readonly force: boolean;
-  readonly cold?: boolean;
-  readonly gated?: boolean;
+/** Options of a restart. */
+export interface RestartOptions extends RequestOptions {
   /** In a pod with two Envoy containers (slots), make this standby container take over from the one that is serving. */
   readonly takeover?: boolean;
 }
@@ -47,11 +41,7 @@ export interface Control {
    * Requests a hot restart. Returns the request id that related events list in `requests`, or undefined if the service
    * does not exist.
    */
-  trigger(
-    service: string,
-    source: TriggerSource,
-    options: RestartOptions,
-  ): { readonly request: string } | undefined;
+  restart(service: string, options: RestartOptions): { readonly request: string } | undefined;
   /** Terminates a draining epoch, which closes its connections. Returns a refusal if that is not possible. */
   terminateDrainingEpoch(service: string, epoch: number): Refusal | undefined;
   /**

@@ -1,5 +1,5 @@
 import { type Refusal, refusal } from "../core/model/refusal.ts";
-import type { EventData, TriggerSource } from "../core/model/event.ts";
+import type { EventData } from "../core/model/event.ts";
 import type { ExitCode, Fact } from "../core/model/fact.ts";
 import type { StreamedFact } from "../observe/log/supervisor_fact.ts";
 import { FactBuffer, type Observer, type RecordedFact } from "../observe/record.ts";
@@ -160,24 +160,27 @@ export class Supervisor implements Control {
   }
 
   /** Hot restarts every service, whether or not it changed, as SIGHUP does. */
-  hotRestartAll(source: TriggerSource): void {
-    this.#submitToAll({ kind: "trigger", trigger: { source, requests: [], when: "always", force: false, jitter: 0 } });
+  hotRestartAll(): void {
+    for (const { service } of this.#members.values()) void service.request({ kind: "restart", source: "signal" });
   }
 
   reopenLogs(): void {
     this.#submitToAll({ kind: "reopen_logs" });
   }
 
-  trigger(name: string, source: TriggerSource, options: RestartOptions) {
-    const { gated: isGated, ...rest } = options;
+  restart(name: string, { takeover, ...options }: RestartOptions) {
     const service = this.#members.get(name)?.service;
     if (service === undefined) return undefined;
-    const request = `r${this.options.pid}-${++this.#requests}`;
-    // Many hosts may watch the same epochd.yaml, so apply jitter as for a bootstrap change.
-    const jitter = source === "config" ? Math.random() : 0;
-    const trigger = { ...rest, source, requests: [request], when: "always", jitter, isGated } as const;
-    void service.trigger(trigger);
-    return { request };
+    const id = this.createRequestId();
+    void service.request(
+      takeover ? { ...options, requests: [id] } : { kind: "restart", source: "api", id, ...options },
+    );
+    return { request: id };
+  }
+
+  /** Returns an id that the events about a request list in `requests`. */
+  createRequestId(): string {
+    return `r${this.options.pid}-${++this.#requests}`;
   }
 
   terminateDrainingEpoch(name: string, epoch: number): Refusal | undefined {

@@ -105,7 +105,7 @@ export const serviceFields = {
   }),
   binary_dir: defineField(z.optional(path()), {
     description:
-      "Directory that stores the Envoy binaries uploaded with `epochd push`. If DIR/envoy/current/envoy exists, it is used instead of --envoy-path",
+      "Directory that stores the Envoy binaries that were pushed or have served. Without it, a replaced binary cannot be rolled back",
     group: "Binary store",
     lifecycle: "static",
     staticReason: "it holds the running binary and the binaries to roll back to",
@@ -313,7 +313,7 @@ export const serviceFields = {
   }),
   retry_limit: defineField(z.prefault(integer(0, 100), 3), {
     description:
-      "Maximum number of retries of a hot restart that failed because Envoy did not start or an address was in use. Applies only if retrying drains no connections",
+      "Maximum number of retries of a change whose new Envoy was started and failed. Refusals that start no Envoy are retried without a limit",
     group: "Hot restart",
     lifecycle: "dynamic",
     placeholder: "NUMBER",

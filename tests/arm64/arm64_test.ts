@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { version } from "../../lib/base/version.ts";
 import { manifestName, programFiles } from "../../lib/install/manifest.ts";
-import { readBinaryStoreSymlink, startWithBinaryStore } from "../integration/push/helpers.ts";
+import { readBinaryOverride, startWithBinaryStore } from "../integration/push/helpers.ts";
 import { createFixture, findEvents, installByRename } from "../integration/fixture.ts";
 import { serverInfo } from "../support/envoy/admin.ts";
 import { type Epochd, runEpochd } from "../support/epochd.ts";
@@ -84,7 +84,7 @@ test("no request fails across SIGHUP, an edit, a push and a killed predecessor",
   const push = ["push", pushed, "--wait=live", "--api-socket", epochd.apiSocket];
   const { code, stderr } = await runEpochd(push, machine.program("epochd"), SLOW.timeoutMs);
   assert.equal(code, 0, stderr);
-  assert.ok(readBinaryStoreSymlink(here, "current"));
+  assert.equal(readBinaryOverride(epochd)?.kind, "push");
 
   // Kill the predecessor. The serving epoch must not notice.
   const { pid } = findEvents(epochd, "epoch_spawned").find(({ epoch }) => epoch === 2)!;

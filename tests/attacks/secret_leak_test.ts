@@ -80,12 +80,10 @@ Deno.test("validation errors never contain a secret from any string field of the
     }
     const text = JSON.stringify(made);
     const plan = {
-      key: String(i),
-      bootstrapDigest: String(i),
-      binaryDigest: "",
+      bootstrap: String(i),
+      binary: "",
       bootstrapPath: dir.write(`${i}.json`, text),
       binaryPath: envoyPath(),
-      admin: { kind: "unix", path: "/none" },
     } as const;
     const flags = { baseId: 0, concurrency: 1, drainTimeMs: 1_000, parentShutdownTimeMs: 2_000, userArgs: [] };
     const { refusal } = await checks.validate(plan, flags, "", AbortSignal.timeout(60_000));

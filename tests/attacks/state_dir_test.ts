@@ -91,7 +91,7 @@ Deno.test("FIFOs in place of the state files hold up neither a start nor a hando
   Deno.mkdirSync(stateDir, { recursive: true, mode: 0o700 });
   const names = [
     ...["owner.json", "epoch", "epoch.lock", "handoff.lock", "takeover.lock"],
-    ...["journal.json", "journal.lock"],
+    ...["journal.v2.json", "journal.lock"],
   ];
   execFileSync("mkfifo", names, { cwd: stateDir });
   const approved = fixture.directory.write("approved", "*");

@@ -164,7 +164,9 @@ const fires: readonly (readonly [alert: string, series: string, values: string])
   ["EpochdNotReady", `epochd_ready{${edge}}`, "1x17 0x10"],
   ["EpochdStandbyUnable", `epochd_standby_able{${edge}}`, "0x30"],
   ["EpochdHandoffsFailing", `epochd_handoffs_total{${edge},source="bootstrap",result="failed"}`, "0x10 1x20"],
-  ["EpochdChangeRefused", `epochd_refused_contents{${edge}}`, "1x30"],
+  ["EpochdChangeRefused", `epochd_sync_state{${edge},state="refused"}`, "1x30"],
+  ["EpochdChangeRefused", `epochd_sync_state{${edge},state="rolled_back"}`, "1x30"],
+  ["EpochdFailedChangeServing", `epochd_sync_state{${edge},state="failing"}`, "0x15 1x20"],
   ["EpochdEpochStalled", `epochd_epoch_stalled{${edge}}`, "0x15 1x20"],
   ["EpochdAdminSilent", `epochd_admin_silent{${edge}}`, "0x15 1x20"],
   ["EpochdEpochHung", `epochd_epoch_hangs_total{${edge}}`, "0x15 1x20"],
@@ -184,7 +186,8 @@ const quiet: readonly (readonly [series: string, values: string])[] = [
   [`epochd_ready{${canary}}`, "0x30"],
   [`epochd_handoffs_total{${edge},source="bootstrap",result="failed"}`, "7x30"],
   [`epochd_handoffs_total{${edge},source="bootstrap",result="live"}`, "0x10 1x20"],
-  [`epochd_refused_contents{${edge}}`, "0x30"],
+  [`epochd_sync_state{${edge},state="refused"}`, "0x30"],
+  [`epochd_sync_state{${edge},state="pending"}`, "1x30"],
   [`epochd_segment_repairs_total{${edge},result="cleared"}`, "0x10 1x20"],
   [`process_start_time_seconds{${own}}`, "100x30"],
   [`epochd_fleet_phase{${operator},fleet="edge",phase="Stopped"}`, "0x30"],
@@ -214,7 +217,7 @@ testUnlessSkipped(
         exp_alerts: alertname === firing ? [{ exp_labels: { ...exp_labels, severity: severity.get(alertname)! } }] : [],
       }));
     const tests = fires.map(([alert, series, values]) => {
-      const { source: _source, result: _result, ...labels } = parseLabels(series);
+      const { source: _source, result: _result, state: _state, ...labels } = parseLabels(series);
       const { namespace, fleet } = labels;
       const others = always.filter((one) => one !== series).map((one) => ({ series: one, values: "1x30" }));
       return {

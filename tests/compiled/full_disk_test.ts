@@ -86,6 +86,6 @@ Deno.test("a rollback on a full disk is still in effect after epochd has restart
   await first.exit;
   disk.empty();
   const next = await fixture.start({ program: "dist", extraArguments });
-  assert.equal(findEvents(next, "last_good_bootstrap_used").length, 1);
+  assert.equal(findEvents(next, "rolled_back_file_ignored").length, 1);
   await waitUntilBootstrapGenerationIsServed(fixture.listener, "first");
 });

@@ -33,25 +33,17 @@ Deno.test("an upgrade is refused as busy while a pushed Envoy binary is on proba
   await fixture.stop();
 });
 
-Deno.test("an upgrade keeps the last good Envoy binary, and is refused if that cannot be saved", async () => {
+Deno.test("an upgrade keeps a rollback of the Envoy binary", async () => {
   await using fixture = await createUpgradeFixture();
   const envoy = fixture.directory.at("envoy");
   installByRename(envoyPath("1.39.3"), envoy);
-  const epochd = await fixture.start({ envoyPath: envoy });
+  const extraArguments = ["--cross-pod", "--binary-dir", fixture.directory.at("slots")];
+  const epochd = await fixture.start({ envoyPath: envoy, extraArguments });
   installByRename(envoyPath("1.40.2"), envoy);
-  // A directory in its place makes the copy fail.
-  const copy = `${epochd.stateDir}/last_good_envoy`;
-  Deno.mkdirSync(`${copy}/obstacle`, { recursive: true });
-  const applyAndRollBack = async () => {
-    for (const command of [["restart", "--force"], ["rollback"]]) {
-      const { code, stderr } = await epochd.command(...command, "--wait=drained");
-      assert.equal(code, 0, stderr);
-    }
-  };
-  await applyAndRollBack();
-  assert.match((await fixture.upgrade(fixture.other)).stderr, /preflight_refused.*could not be saved/);
-  Deno.removeSync(copy, { recursive: true });
-  await applyAndRollBack();
+  for (const command of [["restart", "--force"], ["rollback"]]) {
+    const { code, stderr } = await epochd.command(...command, "--wait=drained");
+    assert.equal(code, 0, stderr);
+  }
   const { code, stderr } = await fixture.upgrade(fixture.other);
   assert.equal(code, 0, stderr);
   assert.equal((await serverInfo({ port: fixture.adminPort })).version, "1.39.3");

@@ -149,7 +149,7 @@ for (const flags of [[], ["--cross-pod"]]) {
     };
     assert.deepEqual([await fetchGeneration(fixture), await readGauge()], ["first", "1"]);
     assert.equal(findEvents(epochd, "last_good_started").length, 1);
-    assert.match((await epochd.command("status")).stdout, /static_resourses.*last good bootstrap was started instead/);
+    assert.match((await epochd.command("status")).stdout, /static_resourses.*another plan was started instead/);
     fixture.editBootstrap({ generation: "second" });
     await epochd.waitForEvent("handoff_live");
     assert.equal(await readGauge(), "0");

@@ -137,7 +137,7 @@ property(
   { runs: 50 },
   ([{ seed, settings }, segmentExists]) => {
     const world = new SupervisorSimulation({ ...settings, onCrash: "restart", crashBudget: 1 }, seed);
-    world.runFor(2_000);
+    world.runFor(4_000);
     world.envoys.segmentExists = segmentExists;
     world.envoys.signal(world.envoys.living[0]!, "SIGKILL", "outside");
     world.runFor(HOLD_MS / 2);

@@ -75,7 +75,6 @@ Deno.test("a configuration change is applied atomically, and the persisted file 
         runningServices.calls.length = 0;
         const outcome = await applyConfigAction(fixture, action);
         fixture.epochs.finish();
-        await fixture.rollback.whenFinished();
         hasExternalEdit = action.kind === "foreign edit" ||
           (hasExternalEdit && !(action.kind === "reload" && outcome?.kind === "done"));
         if (outcome === undefined) continue;

@@ -38,8 +38,8 @@ property(
   (scenario) => {
     const world = runScenario(withoutActions(scenario, "freeze", "memory"), SETTLE_MS);
     const { maxDrainingEpochs, drainTimeMs } = scenario.settings;
-    for (const { after: { phase, pending }, event: { atMs } } of world.trace) {
-      if (phase.kind !== "serving" || pending?.waitReason !== "predecessor_drains") continue;
+    for (const { after: { phase, queued }, event: { atMs } } of world.trace) {
+      if (phase.kind !== "serving" || queued?.waitReason !== "predecessor_drains") continue;
       const displaced = drainingAt(world, atMs)
         .filter((envoy, index) => envoy.hasUdpListeners || index >= maxDrainingEpochs - 1);
       assert.ok(displaced.length > 0, `a change waits below the limit at ${atMs} ms`);
@@ -54,9 +54,9 @@ property(
 );
 
 property("a requested rollback does not wait for draining epochs", changesInARow, { runs: 150 }, (scenario) => {
-  for (const { after: { phase, pending }, event } of runScenario(scenario, 5_000).trace) {
-    if (phase.kind !== "serving" || !pending?.sources.includes("rollback")) continue;
-    assert.notEqual(pending.waitReason, "predecessor_drains", `at ${event.atMs} ms`);
+  for (const { after: { phase, queued }, event } of runScenario(scenario, 5_000).trace) {
+    if (phase.kind !== "serving" || !queued?.sources.includes("rollback")) continue;
+    assert.notEqual(queued.waitReason, "predecessor_drains", `at ${event.atMs} ms`);
   }
 });
 

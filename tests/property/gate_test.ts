@@ -38,13 +38,13 @@ property(
     for (const [at, { afterMs, action, digest }] of steps.entries()) {
       if (action === "edit") world.editFile("bootstrap", edited = digest, "good");
       else if (action === "approve") approveOnly(digest);
-      else if (action === "setting") world.triggerRestart("config", [`r${at}`], { isGated: true });
+      else if (action === "setting") world.changeFlags(`r${at}`);
       else world.submitEvent({ kind: "referenced_file_changed", path: "/cert.pem", jitter: 0 });
       world.runFor(afterMs);
-      for (const { plan } of world.envoys.all) assert.ok(everApproved.has(plan.bootstrapDigest), plan.key);
+      for (const { plan } of world.envoys.all) assert.ok(everApproved.has(plan.bootstrap), plan.bootstrap);
     }
     approveOnly(edited);
     world.runFor(60_000);
-    assert.equal(currentServingEpoch(world.state)?.plan.bootstrapDigest, edited);
+    assert.equal(currentServingEpoch(world.state)?.plan.bootstrap, edited);
   },
 );

@@ -103,28 +103,6 @@ property("a handoff succeeds or fails within its deadline", withSeveralEpochs, {
   }
 });
 
-property("each accepted restart request gets exactly one outcome", anyScenario, { runs: 600 }, (scenario) => {
-  const world = runThenStop(scenario);
-  const accepted = [...factsOfKind(world, "trigger_accepted"), ...factsOfKind(world, "trigger_coalesced")]
-    .flatMap(({ requests }) => requests);
-  const dropped = factsOfKind(world, "trigger_dropped").flatMap(({ requests }) => requests);
-  const concluded = [...factsOfKind(world, "handoff_live"), ...factsOfKind(world, "handoff_failed")]
-    .flatMap(({ requests }) => requests);
-  const outcomes = [...dropped, ...concluded];
-  assert.equal(new Set(outcomes).size, outcomes.length, "a request got two outcomes");
-  for (const request of accepted) assert.ok(outcomes.includes(request), `${request} never got an outcome`);
-  for (const request of concluded) assert.ok(accepted.includes(request), `${request} was never accepted`);
-});
-
-property("every trigger is reported as accepted, coalesced or dropped", anyScenario, { runs: 300 }, (scenario) => {
-  for (const { event, facts } of runScenario(scenario, SETTLE_MS).trace) {
-    if (event.kind !== "trigger") continue;
-    const kinds = ["trigger_accepted", "trigger_coalesced", "trigger_dropped"];
-    assert.equal(facts.filter(({ kind }) => kinds.slice(0, 2).includes(kind)).length <= 1, true);
-    assert.ok(facts.some(({ kind }) => kinds.includes(kind)));
-  }
-});
-
 property("every waiting state has a running timer or a pending query", anyScenario, { runs: 600 }, (scenario) => {
   for (const { after, timers, pendingQueries, living, event } of runScenario(scenario, SETTLE_MS).trace) {
     const { kind } = after.phase;

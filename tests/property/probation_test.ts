@@ -7,17 +7,16 @@
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import { isAdminSilent } from "../../lib/core/envoys/health.ts";
-import { digestInPlan } from "../../lib/core/model/epoch.ts";
-import type { WatchedFile } from "../../lib/core/model/event.ts";
+import { listOverrides } from "../../lib/core/desired/selection.ts";
+import { FILE_INPUTS, isSamePlan } from "../../lib/core/model/inputs.ts";
 import type { State } from "../../lib/core/model/state.ts";
-import { BACKOFF_MAX_MS, ROLLBACK_TRIES } from "../../lib/core/model/timing.ts";
+import { BACKOFF_MAX_MS } from "../../lib/core/model/timing.ts";
 import { currentServingEpoch } from "../../lib/core/envoys/running.ts";
+import { nameOf } from "./world/contents.ts";
 import { property } from "./check.ts";
 import { probationScenario, runScenario, type Scenario } from "./world/scenario.ts";
 import { maxHandoffMs, maxTimeToSteadyStateMs } from "./world/time_limits.ts";
 import { SupervisorSimulation, type TraceStep } from "./world/world.ts";
-
-const SUBJECTS: readonly WatchedFile[] = ["bootstrap", "binary"];
 
 function runUntilSteady(scenario: Scenario): SupervisorSimulation {
   const { settings } = scenario;
@@ -47,9 +46,7 @@ property(
   probationScenario,
   { runs: 150 },
   (scenario) => {
-    // A handoff that has read a pushed binary before its probation failed still starts it, and is then rolled back.
-    const { violations } = runScenario(scenario, 40_000, false);
-    assert.deepEqual(violations.filter(({ rule }) => rule !== "undone_started"), []);
+    assert.deepEqual(runScenario(scenario, 40_000, false).violations, []);
   },
 );
 
@@ -59,16 +56,19 @@ property("every probation ends exactly once, and nothing is left waiting", proba
   const begun = facts.flatMap((fact) => fact.kind === "handoff_live" && fact.probationMs ? fact.handoff : []);
   const ended = facts.flatMap((fact) => fact.kind === "probation_ended" ? fact.handoff ?? [] : []);
   assert.deepEqual(ended, begun);
-  assert.ok(!isUnfinished(state), `the probation is still ${state.probation?.step.kind}`);
-  if (state.phase.kind !== "serving") return;
-  assert.deepEqual([state.switched, state.pending, state.debouncing], [undefined, undefined, undefined]);
+  // A rollback that cannot start stays due.
+  assert.ok(
+    !isUnfinished(state) || state.failure !== undefined,
+    `the probation is still ${state.probation?.step.kind}`,
+  );
+  if (state.phase.kind === "serving") {
+    assert.deepEqual([state.requests, state.queued, state.debouncing], [[], undefined, undefined]);
+  }
 });
 
-traceProperty("a running probation has its timer, and so has a rollback that backs off", (trace) => {
+traceProperty("a running probation has its timer", (trace) => {
   for (const { after: { probation }, timers, event } of trace) {
-    const step = probation?.step;
-    const needsTimer = step?.kind === "running" || (step?.kind === "rolling_back" && event.atMs < step.notBeforeMs);
-    assert.ok(!needsTimer || timers.has("probation"), `no timer at ${event.atMs} ms`);
+    assert.ok(probation?.step.kind !== "running" || timers.has("probation"), `no timer at ${event.atMs} ms`);
   }
 });
 
@@ -78,29 +78,30 @@ traceProperty("a rollback waits only for its backoff, another handoff or a silen
     if (probation?.step.kind !== "rolling_back" || phase.kind !== "serving" || isAdminSilent(after, phase.epoch)) {
       continue;
     }
-    assert.ok(event.atMs < probation.step.notBeforeMs, `the rollback has not begun at ${event.atMs} ms`);
-    assert.ok(probation.step.tries < ROLLBACK_TRIES);
+    assert.ok(after.failure !== undefined, `the rollback has not begun at ${event.atMs} ms`);
   }
 });
 
 traceProperty("the last good plan changes only when a probation lasts its full time, or on request", (trace) => {
   for (const step of trace) {
     const { before, after, event } = step;
-    if (before.lastGood === undefined || before.lastGood.key === after.lastGood?.key) continue;
+    if (before.lastGood === undefined || isSamePlan(before.lastGood, after.lastGood)) continue;
+    if (step.facts.some(({ kind }) => kind === "request_fulfilled")) continue;
     if (step.facts.some((fact) => fact.kind === "handoff_live" && fact.probationMs === undefined)) {
       assert.ok(step.facts.some((fact) => fact.kind === "handoff_live" && fact.requests.length > 0));
       continue;
     }
     assert.ok(before.probation?.step.kind === "running" && event.atMs >= before.probation.step.endsAtMs);
     assert.notEqual(findResult(step)?.outcome, "failed");
-    assert.equal(after.lastGood?.key, before.probation.plan.key);
+    assert.ok(isSamePlan(after.lastGood, before.probation.plan));
   }
 });
 
 traceProperty("the serving plan is the last good one, or that of the newest probation", (trace) => {
   for (const { after, event } of trace) {
-    const key = currentServingEpoch(after)?.plan.key;
-    assert.ok([undefined, after.lastGood?.key, after.probation?.plan.key].includes(key), `${key} at ${event.atMs} ms`);
+    const plan = currentServingEpoch(after)?.plan;
+    const isKnown = [after.lastGood, after.probation?.plan].some((one) => isSamePlan(one, plan));
+    assert.ok(plan === undefined || isKnown, `${nameOf(plan)} at ${event.atMs} ms`);
   }
 });
 
@@ -109,36 +110,31 @@ traceProperty("a failed probation is rolled back exactly when `rollback_on` says
     const [result, { probation, lastGood }] = [findResult(step), step.before];
     if (result?.outcome !== "failed" || result.why === "rolled back on request") continue;
     if (probation?.step.kind !== "running") continue;
-    const { key, isBinaryStored = false, binaryDigest } = probation!.plan;
+    const { binary } = probation.plan;
+    const isPushed = listOverrides(step.before.overrides.binary).some(({ kind, use }) =>
+      kind === "push" && use === binary
+    );
     const isWanted = /^epoch \d+ died/.test(result.why)
-      ? settings.rollbackOn !== "never" || (isBinaryStored && binaryDigest !== lastGood?.binaryDigest)
+      ? settings.rollbackOn !== "never" || (isPushed && binary !== lastGood?.binary)
       : settings.rollbackOn === "errors";
-    assert.equal(result.isRolledBack ?? false, isWanted && key !== lastGood?.key, result.why);
+    assert.equal(result.isRolledBack ?? false, isWanted && !isSamePlan(probation.plan, lastGood), result.why);
   }
 });
 
 traceProperty("a rolled-back file is not applied again until it changes or the user asks", (trace) => {
-  for (const subject of SUBJECTS) {
-    let blocked: { readonly digest: string; readonly afterHandoff: number } | undefined;
-    for (const { event, before, after, effects } of trace) {
-      const content = after.seen[subject];
-      const hasChanged = content?.kind === "usable" && content.digest !== blocked?.digest;
-      const isRequested = event.kind === "trigger" && !event.trigger.isSettingsChange;
-      // A handoff that began before the failure has read the file already. It gets a probation of its own.
-      const { probation, phase } = after;
-      const isOnProbation = probation?.step.kind === "running" &&
-        digestInPlan(probation.plan, subject) === blocked?.digest;
-      if (hasChanged || isRequested || isOnProbation) blocked = undefined;
-      const file = after.rolledBack[subject];
-      if (file !== undefined && file !== before.rolledBack[subject]) {
-        blocked = { digest: file.digest, afterHandoff: before.handoffs };
-      }
-      if (blocked === undefined || phase.kind !== "replacing" || phase.handoff.id <= blocked.afterHandoff) continue;
-      if (phase.handoff.source === "rollback") blocked = undefined;
-      else if (phase.handoff.source !== "recovery") {
-        const spawned = effects.flatMap((one) => one.kind === "spawn" ? digestInPlan(one.plan, subject) : []);
-        assert.ok(!spawned.includes(blocked.digest), `${blocked.digest} was spawned at ${event.atMs} ms`);
-      }
+  for (const name of FILE_INPUTS) {
+    let blocked: string | undefined;
+    for (const { event, after, effects, facts } of trace) {
+      const [content, override] = [after.observed[name], after.overrides[name]];
+      const hasChanged = content?.kind === "usable" && content.digest !== blocked;
+      const isRequested = event.kind === "request" && (event.request.force || event.request.kind === "rollback");
+      if (hasChanged || isRequested) blocked = undefined;
+      const hasFailed = facts.some((fact) => fact.kind === "probation_ended" && fact.isRolledBack);
+      if (hasFailed && override?.kind === "rollback") blocked = override.accepted;
+      // If the rollback cannot start either, the failed plan is better than none.
+      if (after.phase.kind !== "replacing" || after.phase.handoff.source === "recovery") continue;
+      const spawned = effects.flatMap((one) => one.kind === "spawn" ? one.plan[name] : []);
+      assert.ok(!spawned.includes(blocked!), `${blocked} was spawned at ${event.atMs} ms`);
     }
   }
 });
@@ -155,5 +151,5 @@ property("a total outage is rolled back within seconds of the commit", probation
   const failure = world.trace.find((step) => findResult(step)?.isRolledBack);
   // The simulation delays some admin responses by up to a second.
   assert.ok(failure !== undefined && failure.event.atMs - commit.event.atMs <= 4_000);
-  assert.equal(currentServingEpoch(world.state)?.plan.bootstrapDigest, "b0");
+  assert.equal(currentServingEpoch(world.state)?.plan.bootstrap, "b0");
 });

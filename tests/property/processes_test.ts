@@ -7,6 +7,7 @@
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
+import { nameOf } from "./world/contents.ts";
 import { property } from "./check.ts";
 import { maxStopMs, maxTimeToSteadyStateMs } from "./world/time_limits.ts";
 import { anyScenario, onlySuccessorsFail, runScenario, type Scenario, withSeveralEpochs } from "./world/scenario.ts";
@@ -142,13 +143,12 @@ property(
   anyScenario,
   { runs: 300 },
   (scenario) => {
-    const refused = new Set<string>();
-    for (const { event, effects } of runScenario(scenario, SETTLE_MS).trace) {
-      if (event.kind === "preflight_refused" && event.checkedDigests) {
-        refused.add(`${event.checkedDigests.bootstrapDigest}+${event.checkedDigests.binaryDigest}`);
-      }
+    const world = runScenario(scenario, SETTLE_MS);
+    // A start does not validate, because Envoy itself does.
+    for (const { effects } of world.trace.filter(({ before }) => before.phase.kind === "replacing")) {
       for (const effect of effects) {
-        if (effect.kind === "spawn") assert.equal(refused.has(effect.plan.key), false, effect.plan.key);
+        if (effect.kind !== "spawn") continue;
+        assert.ok(!["refused", "unreadable"].includes(world.disk.behaviourOf(effect.plan)), nameOf(effect.plan));
       }
     }
   },

@@ -12,6 +12,7 @@ import { initialState, type State } from "../../lib/core/model/state.ts";
 import { transition } from "../../lib/core/transition.ts";
 import { runningEnvoys } from "../../lib/core/envoys/running.ts";
 import { deriveStatus } from "../../lib/core/status/view.ts";
+import { DEFAULTS } from "../transcripts/settings.ts";
 import { property } from "./check.ts";
 import { eventGenerators } from "./world/event_generators.ts";
 import { anyScenario, anySettings, runScenario } from "./world/scenario.ts";
@@ -36,8 +37,7 @@ property("transition is deterministic and does not mutate its input", anyScenari
 /** Asserts the invariants that hold in every state of the core. */
 function assertValidState(state: State): void {
   const attempts = runningEnvoys(state).map(([{ attempt }]) => attempt);
-  deriveStatus(state, 1_000_000);
-  assert.ok(state.refused.length <= 16);
+  deriveStatus(state, DEFAULTS, 1_000_000);
   assert.equal(new Set(attempts).size, attempts.length, "an Envoy has two roles");
   assertPlainData(state, "state");
 }

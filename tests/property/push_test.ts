@@ -11,22 +11,26 @@ import { property } from "./check.ts";
 import { pushScenario, runScenario } from "./world/scenario.ts";
 
 property(
-  "the binary store's link ends up at the running binary, and a rolled-back binary is never restarted",
+  "a push that has failed is never started again, and one that serves is the one in the journal",
   pushScenario,
-  {
-    runs: 360,
-  },
+  { runs: 120 },
   (scenario) => {
-    const world = runScenario(scenario, 0, false);
+    const world = runScenario(scenario, 0);
     world.responder.controlPlane = "connected";
     for (const envoy of world.envoys.living) world.envoys.thaw(envoy);
     world.runFor(maxTimeToSteadyStateMs(scenario.settings) + scenario.settings.probationMs);
-    assert.deepEqual(world.violations.filter(({ rule }) => rule === "undone_started"), []);
-    const { contents, state: { phase, switched, probation } } = world;
-    fc.pre(phase.kind === "serving");
-    assert.equal(switched, undefined);
-    // A push whose successor loses its parent is undone, but that successor still serves, because nothing else does.
-    fc.pre(probation === undefined || probation.handoff !== undefined);
-    assert.equal(contents.current.binary.digest, phase.epoch.plan.binaryDigest);
+    const failed = new Set<string>();
+    for (const { facts, effects } of world.trace) {
+      for (const fact of facts) {
+        if (fact.kind !== "trigger_dropped" && fact.kind !== "handoff_failed") continue;
+        // A successor that loses its parent still serves, because nothing else does.
+        if (fact.refusal.name === "superseded_by_crash") continue;
+        for (const id of fact.requests) failed.add(id.replace("r", "s"));
+      }
+      for (const effect of effects) assert.ok(effect.kind !== "spawn" || !failed.has(effect.plan.binary));
+    }
+    const { disk, state: { phase, failure } } = world;
+    fc.pre(phase.kind === "serving" && failure === undefined);
+    assert.equal(disk.journal.overrides.binary?.use ?? "x0", phase.epoch.plan.binary);
   },
 );

@@ -8,6 +8,8 @@
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import { maxTimeToSteadyStateMs } from "./world/time_limits.ts";
+import { desiredPlan, isSamePlan } from "../../lib/core/model/inputs.ts";
+import { nameOf } from "./world/contents.ts";
 import { property } from "./check.ts";
 import { onlySuccessorsFail, runScenario, type Scenario, scenarioWithoutStops } from "./world/scenario.ts";
 import type { SupervisorSimulation } from "./world/world.ts";
@@ -22,7 +24,7 @@ function clearFaults(world: SupervisorSimulation): void {
 
 function servingBootstrapAndBinaryKey(world: SupervisorSimulation): string | undefined {
   const { phase } = world.state;
-  return phase.kind === "serving" ? phase.epoch.plan.key : undefined;
+  return phase.kind === "serving" ? nameOf(phase.epoch.plan) : undefined;
 }
 
 function runScenarioThenApplyValidChange(scenario: Scenario): SupervisorSimulation {
@@ -32,11 +34,6 @@ function runScenarioThenApplyValidChange(scenario: Scenario): SupervisorSimulati
   world.editFile("bootstrap", "b-good", "good");
   world.runFor(maxTimeToSteadyStateMs(scenario.settings));
   return world;
-}
-
-function abortedPlanKeys({ trace, envoys }: SupervisorSimulation): ReadonlySet<string> {
-  const aborts = trace.flatMap(({ effects }) => effects.filter((effect) => effect.kind === "abort"));
-  return new Set(aborts.map(({ attempt }) => envoys.findByAttemptId(attempt)!.plan.key));
 }
 
 property(
@@ -61,36 +58,9 @@ property(
   (scenario) => {
     const world = runScenarioThenApplyValidChange(scenario);
     // If the new Envoy is killed from outside right after the change, epochd blames the change and rolls it back.
-    const isRolledBack = Object.values(world.state.rolledBack).some(({ digest }) => digest.endsWith("-good"));
+    const isRolledBack = Object.values(world.state.overrides).some((one) => one?.accepted.endsWith("-good"));
     fc.pre(!world.hasEnded && !isRolledBack);
     assert.equal(servingBootstrapAndBinaryKey(world), "b-good+x-good");
-  },
-);
-
-property(
-  "the last observed bootstrap and binary end up running, rolled back, refused or aborted",
-  scenarioWithoutStops,
-  { runs: 400 },
-  (scenario) => {
-    const world = runScenario(scenario, 0);
-    clearFaults(world);
-    world.runFor(maxTimeToSteadyStateMs(scenario.settings));
-    const { phase, seen, refused, rolledBack } = world.state;
-    fc.pre(phase.kind === "serving" && seen.bootstrap?.kind === "usable" && seen.binary?.kind === "usable");
-    const { plan } = phase.epoch;
-    const wanted = {
-      bootstrapDigest: rolledBack.bootstrap?.digest === seen.bootstrap.digest
-        ? plan.bootstrapDigest
-        : seen.bootstrap.digest,
-      binaryDigest: rolledBack.binary?.digest === seen.binary.digest ? plan.binaryDigest : seen.binary.digest,
-    };
-    const runs = plan.bootstrapDigest === wanted.bootstrapDigest && plan.binaryDigest === wanted.binaryDigest;
-    const wasRefused = refused.some((r) =>
-      r.bootstrapDigest === undefined ||
-      (r.bootstrapDigest === wanted.bootstrapDigest && r.binaryDigest === wanted.binaryDigest)
-    );
-    const wasAborted = abortedPlanKeys(world).has(`${wanted.bootstrapDigest}+${wanted.binaryDigest}`);
-    assert.ok(runs || wasRefused || wasAborted, `running ${plan.key}, but last observed ${JSON.stringify(wanted)}`);
   },
 );
 
@@ -112,23 +82,21 @@ property(
     const actions = scenario.actions.filter(({ action }) => action.kind !== "hangup" && action.kind !== "request");
     const world = runScenario({ ...scenario, actions }, maxTimeToSteadyStateMs(scenario.settings));
     const forks = new Map<string, number>();
-    for (const { before, facts, effects } of world.trace) {
+    for (const { before, after, facts, effects } of world.trace) {
+      // The count starts again when another plan has been desired, or on request.
+      if (!isSamePlan(desiredPlan(before), desiredPlan(after))) forks.clear();
       fc.pre(!facts.some(({ kind }) => kind === "serving_epoch_died"));
       for (const effect of effects) {
         if (effect.kind !== "spawn" || before.phase.kind !== "replacing") continue;
-        if (before.phase.handoff.source === "recovery" || before.phase.from.plan.key === effect.plan.key) continue;
-        forks.set(effect.plan.key, (forks.get(effect.plan.key) ?? 0) + 1);
+        if (before.phase.handoff.source === "recovery" || isSamePlan(before.phase.from.plan, effect.plan)) continue;
+        const name = nameOf(effect.plan)!;
+        forks.set(name, (forks.get(name) ?? 0) + 1);
       }
       // A successful handoff resets the retry count.
       for (const fact of facts) if (fact.kind === "handoff_live") forks.clear();
     }
-    const aborted = abortedPlanKeys(world);
-    // A push is tried even if an earlier handoff has already read its binary and failed.
-    const pushes = actions.some(({ action }) => action.kind === "push") ? 1 : 0;
     for (const [key, times] of forks) {
-      // An abort does not blame the content, so each change of a watched file may try it again.
-      const limit = 1 + scenario.settings.retryLimit + pushes + (aborted.has(key) ? actions.length : 0);
-      assert.ok(times <= limit, `${key} was spawned ${times} times`);
+      assert.ok(times <= 1 + scenario.settings.retryLimit, `${key} was spawned ${times} times`);
     }
   },
 );

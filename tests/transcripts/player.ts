@@ -12,14 +12,13 @@ import { parseEvent } from "./script.ts";
 import { DEFAULTS, withSettingAssignments } from "./settings.ts";
 import { formatEffect, formatFact, formatState, isProbationEffect } from "./format.ts";
 import { type Requests, trafficOf } from "./traffic.ts";
+import { type Inputs, isSamePlan } from "../../lib/core/model/inputs.ts";
 
 /**
  * The transcript lines that the `serve` shorthand expands to, from startup until Envoy is LIVE. The numbers are
  * operation ids: 1 is the preflight and 2 is the Envoy process of epoch 0.
  */
 const SERVE = [
-  "content bootstrap b0",
-  "content binary x0",
   "start",
   "+5 passed 1 b0",
   "spawned 2",
@@ -86,7 +85,9 @@ class Player {
   #nowMs = 10_000;
   readonly #timers = new Map<TimerName, number>();
   readonly #requests = new Map<string, Requests>();
+  readonly #preflights = new Map<number, Inputs>();
   readonly #showsProbation: boolean;
+  #savedOverrides = "{}";
 
   constructor(showsProbation: boolean) {
     this.#showsProbation = showsProbation;
@@ -141,7 +142,7 @@ class Player {
 
   #formatState(): string {
     const timers = [...this.#timers.keys()].filter((name) => this.#showsProbation || name !== "probation");
-    return `  ${formatState(this.#state, this.#nowMs, timers)}`;
+    return `  ${formatState(this.#state, this.#settings, this.#nowMs, timers)}`;
   }
 
   #runLine(line: string): string[] {
@@ -153,7 +154,19 @@ class Player {
       this.#fireTimer("drain_poll");
       return this.#runLine(words.replace("poll", "polled"));
     }
-    return this.#processEvent(parseEvent(words, this.#nowMs, this.#state));
+    // The runtime reads both files before the start.
+    for (const [subject, digest] of words === "start" ? [["bootstrap", "b0"], ["binary", "x0"]] as const : []) {
+      if (this.#state.observed[subject] === undefined) this.#runLine(`content ${subject} ${digest}`);
+    }
+    const event = parseEvent(words, this.#nowMs, this.#state);
+    if (event.kind === "preflight_passed" && event.unavailable === undefined) {
+      const requested = this.#preflights.get(event.attempt);
+      if (requested !== undefined && !isSamePlan({ ...event.plan, flags: requested.flags }, requested)) {
+        throw new Error(`${line}: the preflight is of ${requested.bootstrap}+${requested.binary}`);
+      }
+      return this.#processEvent({ ...event, plan: { ...event.plan, flags: (requested ?? event.plan).flags } });
+    }
+    return this.#processEvent(event);
   }
 
   #fireTimer(name: TimerName): string[] {
@@ -170,10 +183,15 @@ class Player {
     this.#state = state;
     for (const effect of effects) {
       if (effect.kind === "set_timer") this.#timers.set(effect.name, this.#nowMs + effect.afterMs);
+      if (effect.kind === "preflight") this.#preflights.set(effect.attempt, effect.plan);
       if (effect.kind === "clear_timer") this.#timers.delete(effect.name);
     }
     if (state.phase.kind === "ended") this.#timers.clear();
-    const shown = effects.filter((effect) => this.#showsProbation || !isProbationEffect(effect));
+    const shown = effects.filter((effect) => {
+      if (effect.kind !== "save_overrides") return this.#showsProbation || !isProbationEffect(effect);
+      // Every commit saves them, so only a change is printed.
+      return this.#savedOverrides !== (this.#savedOverrides = JSON.stringify(effect.overrides));
+    });
     return [
       ...facts.map((fact) => `  say ${formatFact(fact)}`),
       ...shown.map(formatEffect).filter((text) => text !== undefined).map((text) => `  do  ${text}`),

@@ -6,34 +6,29 @@
 
 import type { ObservedEpoch } from "../../lib/core/model/draining.ts";
 import type { AdminAddress, Exit, Plan } from "../../lib/core/model/epoch.ts";
-import type {
-  Content,
-  EventData,
-  Inventory,
-  SuccessorCheckResult,
-  Trigger,
-  WatchedFile,
-} from "../../lib/core/model/event.ts";
+import type { EventData, Inventory, SuccessorCheckResult } from "../../lib/core/model/event.ts";
 import type { Stall } from "../../lib/core/model/health.ts";
 import { refusal, type RefusalName } from "../../lib/core/model/refusal.ts";
 import type { Owner, OwnerSlot, PeerObservation } from "../../lib/core/model/peer_observation.ts";
 import type { PodSlot } from "../../lib/core/model/pod_slot.ts";
-import type { RollbackTarget } from "../../lib/core/model/probation.ts";
 import type { State } from "../../lib/core/model/state.ts";
 import { runningEnvoys } from "../../lib/core/envoys/running.ts";
 import type { Subscription } from "../../lib/core/model/xds.ts";
 import { DEFAULTS } from "./settings.ts";
 import { baselineOf, trafficOf } from "./traffic.ts";
+import { type Content, desiredPlan, encodeFlags, toInputs, type WatchedFile } from "../../lib/core/model/inputs.ts";
+import type { FilesRead, RequestedChange, SavedPlans } from "../../lib/core/model/desired.ts";
 
-/** Returns the plan `BOOTSTRAP[+BINARY]`. A binary whose name starts with `s` is in the binary store. */
+/** Returns the plan `BOOTSTRAP[+BINARY]`, as a preflight has passed it. */
 export function launchPlanFromName(name: string): Plan {
   const [bootstrap = "", binary = "x0"] = name.split("+");
   return {
-    key: `${bootstrap}+${binary}`,
-    bootstrapDigest: bootstrap,
-    binaryDigest: binary,
+    bootstrap,
+    binary,
+    flags: encodeFlags(DEFAULTS),
     bootstrapPath: `/state/${bootstrap}`,
-    ...(binary.startsWith("s") ? { binaryPath: `/store/${binary}`, isBinaryStored: true } : { binaryPath: "/envoy" }),
+    binaryPath: "/envoy",
+    referencedFiles: "same",
     admin: { kind: "tcp", host: "127.0.0.1", port: 9901 },
     // In a transcript, the bootstrap named "xds" has a control plane, and the one named "lds" has dynamic listeners.
     ...(bootstrap === "traced" ? { buffersTelemetry: true } : {}),
@@ -49,7 +44,7 @@ export function privateAdminOf(epoch: number): AdminAddress {
 /**
  * Parses one input line of a transcript into an event. The syntax is:
  *
- *     passed ATTEMPT PLAN [cached]        refused ATTEMPT NAME [PLAN]
+ *     passed ATTEMPT PLAN [cached|unavailable]        refused ATTEMPT NAME      plan_checked PLAN [REFUSAL]
  *     spawned ATTEMPT                     spawn_failed ATTEMPT
  *     exit ATTEMPT CODE|SIGNAL|unknown            repaired ATTEMPT clean|cleared|failed
  *     identity ATTEMPT EPOCH STATE [asked MS ago]
@@ -63,16 +58,15 @@ export function privateAdminOf(epoch: number): AdminAddress {
  *     sample ATTEMPT none | sample ATTEMPT REQUESTS FAILED [WAITING [asked MS ago]]   totals since the epoch started
  *     polled [busy|OBSERVED...] [short_of_memory]      a poll of the draining epochs; `busy`: each has a connection
  *     terminate EPOCH                     udp_listeners yes|no
- *     linked                              the binary store's links were written
  *     lock ATTEMPT taken|held             published ok|PROBLEM...
  *     peers [epochs=OBSERVED,OBSERVED] [beat=EPOCH [beat_age=MS]] [owner=EPOCH[:ready]] [answers=EPOCH] [xds[=rejected]] [mine] [lock] [succeeded] [stopping] [announced=AGE_MS] [slot=a|b[:traffic]] [to_end]
  *             [rolled_back=DIGEST] [fallback=SNAPSHOT] [hand_back=probation|rollback[:cold]]      in owner.json; to b0
  *     named a|b|none
  *     approve [DIGEST[@MARK]]... | approvals_unusable PROBLEM...      the content of the approval file
- *     last_good SNAPSHOT                  the saved bootstrap that a node with a gate starts
- *     rolled_back DIGEST [SNAPSHOT]       a saved rollback of the bootstrap, and what to start instead
- *     rollback NAME PLAN FILES [SLOT]     `epochd rollback` to PLAN, while the files have the content of the plan FILES
- *     hup | request NAME [force] [cold] [takeover] [settings] | push NAME [cold] | config NAME
+ *     saved [approved=BOOTSTRAP] [last_good=PLAN] [rolled_back=DIGEST:USE] [pushed=BINARY[:on_probation]]    the journal
+ *     rollback NAME PLAN [cold]           hand_back NAME BOOTSTRAP      `epochd rollback`, here or to the other slot
+ *     hup | request NAME [force] [cold] [takeover] [settings] | push NAME BINARY [cold] | config NAME
+ *         Each request reads the files as they were last observed, or as in a last word `reads=PLAN`.
  *     stop SOURCE | reopen | start | marker ok|PROBLEM...
  *
  * OBSERVED is a running Envoy: `EPOCH[:draining][:foreign][:udp][:orphan][:aborted=PID][:cx=ALL[/BUSY]][:dropped=PACKETS]`. In a
@@ -81,25 +75,34 @@ export function privateAdminOf(epoch: number): AdminAddress {
 export function parseEvent(line: string, nowMs: number, state: State): EventData {
   const [word = "", ...args] = line.split(" ");
   const attempt = Number(args[0]);
-  const requests = args.slice(0, 1);
+  const id = args[0];
+  const value = (name: string) => args.find((arg) => arg.startsWith(`${name}=`))?.slice(name.length + 1);
+  const files = readFiles(state, value("reads"), nowMs);
+  const options = { force: args.includes("force") || undefined, cold: args.includes("cold") || undefined };
+  const request = (change: RequestedChange): EventData => ({
+    kind: "request",
+    request: { ...change, id, ...options },
+    files,
+  });
+  // A transcript does not name the flags, so a plan has those that are desired.
+  const planOf = (name = "") => ({ ...launchPlanFromName(name), flags: desiredPlan(state).flags });
   const rest = (from: number) => args.slice(from).join(" ");
   switch (word) {
     case "start":
       return { kind: "start" };
     case "hup":
-      return buildTriggerEvent({ source: "signal", requests: [] });
+      return { kind: "request", request: { kind: "restart", source: "signal" }, files };
     case "request":
-      return buildTriggerEvent({ source: "api", requests, ...parseTriggerFlags(args) });
+      if (args.includes("takeover")) return { kind: "takeover", request: { requests: [id!], ...options }, files };
+      return request(
+        args.includes("settings") ? { kind: "settings", source: "api", jitter: 0 } : { kind: "restart", source: "api" },
+      );
     case "rollback":
-      return buildTriggerEvent({ source: "rollback", requests, rollbackTo: parseRollbackTarget(args) });
-    case "rolled_back": {
-      const [digest = "", snapshot] = args;
-      const bootstrap = { path: DEFAULTS.envoyConfig, digest, refusal: refusal("probation_failed", "it failed") };
-      const firstStart = snapshot === undefined ? undefined : { snapshot, insteadOf: { bootstrap: digest } };
-      return { kind: "last_good_found", rolledBack: { bootstrap }, firstStart };
-    }
-    case "last_good":
-      return { kind: "last_good_found", rolledBack: {}, firstStart: { snapshot: args[0] } };
+      return request({ kind: "rollback", to: toInputs(planOf(args[1])) });
+    case "hand_back":
+      return request({ kind: "hand_back", bootstrap: args[1]! });
+    case "saved":
+      return { kind: "saved_plans", ...parseSavedPlans(value) };
     case "approve": {
       const entries = args.map((word) => word.replace("*", "").split("@"))
         .map(([digestPrefix = "", mark]) => ({ digestPrefix, mark }));
@@ -110,17 +113,9 @@ export function parseEvent(line: string, nowMs: number, state: State): EventData
     case "named":
       return { kind: "slot_named", slot: args[0] === "none" ? undefined : args[0] as PodSlot };
     case "config":
-      return buildTriggerEvent({ source: "config", requests, isGated: true });
+      return request({ kind: "settings", source: "config", jitter: 0.5 });
     case "push":
-      return buildTriggerEvent({
-        source: "push",
-        requests,
-        ...parseTriggerFlags(args),
-        isGated: true,
-        isBinarySwitch: true,
-      });
-    case "linked":
-      return { kind: "links_written" };
+      return request({ kind: "push", binary: args[1]! });
     case "stop":
       return { kind: "stop", source: rest(0) };
     case "reopen":
@@ -133,19 +128,15 @@ export function parseEvent(line: string, nowMs: number, state: State): EventData
       return {
         kind: "preflight_passed",
         attempt,
-        plan: launchPlanFromName(args[1] ?? ""),
+        plan: planOf(args[1]),
         cached: args[2] === "cached",
+        unavailable: args[2] === "unavailable" ? "it is gone" : undefined,
       };
-    case "refused": {
-      const why = refusal(args[1] as RefusalName, "for a reason");
-      if (args[2] === undefined) return { kind: "preflight_refused", attempt, refusal: why };
-      const { bootstrapDigest, binaryDigest } = launchPlanFromName(args[2]);
-      return { kind: "preflight_refused", attempt, refusal: why, checkedDigests: { bootstrapDigest, binaryDigest } };
-    }
-    case "checked_early": {
-      const { bootstrapDigest, binaryDigest } = launchPlanFromName(args[1] ?? "");
-      const why = refusal(args[0] as RefusalName, "for a reason");
-      return { kind: "checked_early", refusal: why, checkedDigests: { bootstrapDigest, binaryDigest } };
+    case "refused":
+      return { kind: "preflight_refused", attempt, refusal: refusal(args[1] as RefusalName, "for a reason") };
+    case "plan_checked": {
+      const why = args[1] === undefined ? undefined : refusal(args[1] as RefusalName, "for a reason");
+      return { kind: "plan_checked", plan: toInputs(planOf(args[0])), refusal: why };
     }
     case "spawned": {
       const [child] = runningEnvoys(state).find(([envoy]) => envoy.attempt === attempt) ?? [];
@@ -241,26 +232,29 @@ export function parseEvent(line: string, nowMs: number, state: State): EventData
   }
 }
 
-function buildTriggerEvent(trigger: Pick<Trigger, "source" | "requests"> & Partial<Trigger>): EventData {
-  return { kind: "trigger", trigger: { when: "always", force: false, jitter: 0.5, ...trigger } };
+function readFiles({ observed }: State, planName: string | undefined, atMs: number): FilesRead {
+  const plan = planName === undefined ? undefined : launchPlanFromName(planName);
+  const read = (name: WatchedFile): Content =>
+    plan === undefined
+      ? observed[name] ?? { kind: "unusable", problem: "missing" }
+      : { kind: "usable", digest: plan[name] };
+  return { bootstrap: read("bootstrap"), binary: read("binary"), atMs, referencedFiles: "same" };
 }
 
-function parseTriggerFlags(args: readonly string[]): Partial<Trigger> {
+function parseSavedPlans(value: (name: string) => string | undefined): SavedPlans {
+  const [accepted, use = ""] = value("rolled_back")?.split(":") ?? [];
+  const [pushed, isOnProbation] = value("pushed")?.split(":") ?? [];
+  const why = refusal("probation_failed", "it failed");
+  const lastGood = value("last_good");
   return {
-    force: args.includes("force"),
-    ...(args.includes("cold") && { cold: true }),
-    ...(args.includes("takeover") && { takeover: true }),
-    ...(args.includes("settings") && { isSettingsChange: true }),
-  };
-}
-
-function parseRollbackTarget([, planName = "", filesName = "", slot]: readonly string[]): RollbackTarget {
-  const [plan, files] = [launchPlanFromName(planName), launchPlanFromName(filesName)];
-  return {
-    snapshot: plan.bootstrapDigest,
-    binary: { digest: plan.binaryDigest, path: plan.binaryPath },
-    fileDigests: { bootstrap: files.bootstrapDigest, binary: files.binaryDigest },
-    isInOtherSlot: slot !== undefined,
+    approvedBootstrap: value("approved"),
+    lastGood: lastGood === undefined ? undefined : toInputs(launchPlanFromName(lastGood)),
+    overrides: {
+      bootstrap: accepted === undefined ? undefined : { kind: "rollback", accepted, use, refusal: why },
+      binary: pushed === undefined
+        ? undefined
+        : { kind: "push", accepted: "x0", use: pushed, isOnProbation: !!isOnProbation || undefined },
+    },
   };
 }
 

@@ -10,8 +10,13 @@ const defaultConfig = toServiceConfig(
   serviceSchema.parse({ envoy_config: "/etc/envoy/envoy.yaml" }),
 );
 
-/** epochd's default settings when it runs in a pod, but with fewer allowed Envoy crashes and a longer retry backoff. */
-export const DEFAULTS: Settings = { ...toCoreSettings(defaultConfig, true), crashBudget: 3, retryBackoffMs: 5_000 };
+/** epochd's default settings when it runs in a pod, but with a watched binary, fewer crashes and a longer backoff. */
+export const DEFAULTS: Settings = {
+  ...toCoreSettings(defaultConfig, true),
+  watchBinary: true,
+  crashBudget: 3,
+  retryBackoffMs: 5_000,
+};
 
 /**
  * Returns `base` with assignments such as `onCrash=restart maxDrainingEpochs=1 slot=b rollbackOn=errors`
@@ -22,7 +27,7 @@ export function withSettingAssignments(words: readonly string[], base: Settings)
     const [name = "", value = ""] = word.split("=");
     if (name === "slot" || name === "gateApproved") return [name, value];
     if (!(name in DEFAULTS)) throw new Error(`no such setting: ${name}`);
-    return [name, /^\d+$/.test(value) ? Number(value) : value === "true" ? true : value];
+    return [name, /^\d+$/.test(value) ? Number(value) : ["true", "false"].includes(value) ? value === "true" : value];
   });
   return { ...base, ...Object.fromEntries(changed) };
 }

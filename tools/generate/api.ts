@@ -70,12 +70,12 @@ The steps are the same for SIGHUP, \`reload\`, an edit of the watched epochd.yam
 
 \`dry_run=true\` stops after step 3 and reports what would happen, including the affected connections. \`wait=live\` or \`wait=drained\` delays
 the response until the handoff reaches that stage. \`If-Match\` with the ETag of an earlier read fails with 412 if the configuration has changed
-since. Restart requests with the same \`Idempotency-Key\` cause only one restart. The last 20 revisions (settings, bootstraps and binaries that
-ran) are kept in the state directory of the first service, and \`rollback\` can restore any of them.
+since. Restart requests with the same \`Idempotency-Key\` cause only one restart. The last 20 revisions are kept in the state directory of the
+first service, and \`rollback\` restores the bootstraps, binaries and Envoy flags of one.
 
 If a configuration is accepted but its new epoch fails to start, the configuration stays in effect (a waiting client gets 409
-\`handoff_failed\`). The serving epoch keeps running, the handoff is retried up to \`retry_limit\` times, and \`rollback\` restores the previous
-configuration.
+\`handoff_failed\`). The serving epoch keeps running, and the handoff is retried ([Refusals](refusals.md)). To give the change up, set the
+previous values again.
 
 ## Settings that cannot change while epochd runs
 

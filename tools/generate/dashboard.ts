@@ -82,7 +82,7 @@ const panels: readonly Panel[] = [
     title: "Refusals",
     queries: [
       [increaseQuery("epochd_refusals_total", "reason"), "{{reason}}"],
-      [`sum(epochd_refused_contents{${own}})`, "currently refused changes"],
+      [`sum by (state) (epochd_sync_state{${own},state!="synced"})`, "services {{state}}"],
     ],
   },
   {

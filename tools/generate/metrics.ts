@@ -48,7 +48,8 @@ Queries for alerts:
 |---|---|
 | is a service not ready? | \`epochd_ready == 0\` |
 | did a handoff fail? | \`increase(epochd_handoffs_total{result="failed"}[15m]) > 0\` |
-| is a refused bootstrap or binary still configured? | \`epochd_refused_contents > 0\` |
+| is a change refused or rolled back? | \`epochd_sync_state{state="refused"} == 1 or epochd_sync_state{state="rolled_back"} == 1\` |
+| does a change serve that has failed its probation? | \`epochd_sync_state{state="failing"} == 1\` |
 | did an Envoy die? | \`increase(epochd_newest_deaths_total[15m]) > 0\` |
 | how long does a handoff take? | \`histogram_quantile(0.99, sum by (le) (rate(epochd_handoff_seconds_bucket[1h])))\` |
 | did a drain cut connections? | \`increase(epochd_connections_cut_total[1h]) + increase(epochd_uncounted_cuts_total[1h]) > 0\` |

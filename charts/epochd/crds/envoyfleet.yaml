@@ -329,7 +329,7 @@ spec:
                         description: whether a previous epoch is still draining
                         type: boolean
                       refusals:
-                        description: number of changes that epochd refused and will not retry automatically
+                        description: number of changes that epochd has refused or rolled back
                         type: integer
                         minimum: 0
                         format: int64

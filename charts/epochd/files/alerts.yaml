@@ -34,13 +34,23 @@ groups:
           description: A handoff failed in {{ $labels.namespace }}/{{ $labels.pod }} in the last 15 minutes. The previous epoch keeps serving.
           runbook_url: '%RUNBOOK%#epochdhandoffsfailing'
       - alert: EpochdChangeRefused
-        expr: epochd_refused_contents{%SELECTOR%} > 0
+        # Not for `pending`, which is normal during a gated rollout.
+        expr: max by (namespace, pod, service) (epochd_sync_state{%SELECTOR%,state=~"refused|rolled_back"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.pod }}: a change to {{ $labels.service }} was refused'
-          description: A bootstrap or executable was refused and will not be retried automatically. {{ $labels.namespace }}/{{ $labels.pod }} keeps serving without the change, but a replacement pod would fail to start with it.
+          summary: '{{ $labels.pod }}: a change to {{ $labels.service }} was refused or rolled back'
+          description: A bootstrap, binary or Envoy flag was refused or rolled back. {{ $labels.namespace }}/{{ $labels.pod }} keeps serving without the change, but a replacement pod may start with it, or fail to.
           runbook_url: '%RUNBOOK%#epochdchangerefused'
+      - alert: EpochdFailedChangeServing
+        # An automatic rollback takes seconds.
+        expr: max by (namespace, pod, service) (epochd_sync_state{%SELECTOR%,state="failing"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.pod }}: {{ $labels.service }} serves a change that has failed its probation'
+          description: A change in {{ $labels.namespace }}/{{ $labels.pod }} has failed its probation, and was not rolled back. Clients may be getting errors.
+          runbook_url: '%RUNBOOK%#epochdfailedchangeserving'
       - alert: EpochdEpochHung
         expr: sum by (namespace, pod, service) (increase(epochd_epoch_hangs_total{%SELECTOR%}[10m])) > 0
         labels: {severity: critical}

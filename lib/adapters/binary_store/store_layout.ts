@@ -30,7 +30,7 @@ export function isDigest(text: string): boolean {
 
 /** Builds the paths inside the binary store and checks that no other user could have written to them. */
 export class StoreLayout {
-  /** The directory that contains the stored binaries and the `current` and `previous` symlinks. */
+  /** The directory that contains the stored binaries. */
   readonly root: string;
 
   /**

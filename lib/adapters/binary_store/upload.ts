@@ -27,7 +27,7 @@ export type UploadResult =
 export const INCOMING_PREFIX = ".incoming-";
 /** Size limit for a minisign signature file. */
 export const MAX_SIGNATURE_BYTES = 4_096;
-/** Disk space that an upload must leave free for the symlinks, pending.json and other tools that write to the store. */
+/** Disk space that an upload must leave free for the journal and the snapshots, which may be on the same disk. */
 const SPARE_BYTES = 1_048_576;
 
 /**
@@ -78,7 +78,7 @@ async function writeAndVerify(directory: string, upload: Upload, rules: UploadPo
       if (over !== undefined) return refusedResult(over);
       if (upload.sizeBytes !== undefined && bytes > upload.sizeBytes) break;
       sha256.update(piece);
-      blake2b.update(piece);
+      if (rules.keys.length > 0) blake2b.update(piece);
       for (let sent = 0; sent < piece.length;) sent += await file.write(piece.subarray(sent));
     }
     if (upload.sizeBytes !== undefined && bytes !== upload.sizeBytes) {

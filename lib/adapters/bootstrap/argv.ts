@@ -5,6 +5,7 @@
  */
 
 import { groupArgsIntoFlags, hasFlag } from "../../config/rules/envoy_args.ts";
+import { decodeFlags, type Inputs } from "../../core/model/inputs.ts";
 
 /** The settings that become Envoy command-line flags. They do not depend on the restart epoch. */
 export interface EpochFlags {
@@ -85,4 +86,10 @@ function buildCommonArgs(flags: EpochFlags): string[] {
     ...["--drain-time-s", String(Math.floor(flags.drainTimeMs / 1000))],
     ...["--parent-shutdown-time-s", String(Math.floor(flags.parentShutdownTimeMs / 1000))],
   ];
+}
+
+/** Returns the flags of a plan's Envoy, given those that are the same in every epoch. */
+export function buildEpochFlags({ flags }: Inputs, fixed: Pick<EpochFlags, "baseId" | "concurrency">): EpochFlags {
+  const { envoyArgs: userArgs, drainTimeMs, parentShutdownTimeMs } = decodeFlags(flags);
+  return { ...fixed, drainTimeMs, parentShutdownTimeMs, userArgs };
 }

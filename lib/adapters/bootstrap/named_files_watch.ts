@@ -1,10 +1,7 @@
-import { findReferencedFiles, type ReferencedFile, type ReloadTrigger } from "./referenced_files.ts";
+import { findFilesReferencedBy, type ReferencedFile, type ReloadTrigger } from "./referenced_files.ts";
 import { ContentWatch } from "../files/file_watch.ts";
 
 export interface NamedFilesOptions {
-  readonly bootstrapPath: string;
-  /** The value of Envoy's `--config-yaml`. */
-  readonly configYaml?: string;
   readonly pollMs?: number;
   /** Called with the full list of watched files whenever that list changes. */
   readonly onWatchListChange: (paths: readonly string[]) => void;
@@ -20,23 +17,28 @@ export class NamedFilesWatch {
   /** Files whose initial content has been read, so that changes to them can be detected. */
   readonly #known = new Set<string>();
   #reportedList = "";
-  readonly #bootstrap: { close(): void };
+  #texts: readonly string[] = [];
   readonly #watch: ContentWatch;
 
   constructor(private readonly options: NamedFilesOptions) {
     this.#watch = new ContentWatch({ pollMs: options.pollMs });
-    this.#bootstrap = this.#watch.watch(options.bootstrapPath, () => this.#updateWatches(), () => {});
+  }
+
+  /** Watches the files that these bootstraps and values of `--config-yaml` refer to, instead of the earlier ones. */
+  follow(texts: readonly string[]): void {
+    // Parsing blocks the event loop for about 1 ms per kilobyte.
+    if (texts.join() === this.#texts.join()) return;
+    this.#texts = texts;
+    this.#updateWatches();
   }
 
   close(): void {
-    this.#bootstrap.close();
     for (const close of this.#watches.values()) close();
     this.#watches.clear();
   }
 
   #updateWatches(): void {
-    const { bootstrapPath, configYaml } = this.options;
-    const named = new Map(findReferencedFiles(bootstrapPath, configYaml).map((file) => [file.path, file]));
+    const named = new Map(findFilesReferencedBy(this.#texts).map((file) => [file.path, file]));
     for (const [path, close] of this.#watches) {
       if (named.has(path)) continue;
       close();

@@ -42,6 +42,11 @@ const NON_INPUT_FIELDS = new Set(["access_log", "admin", "pipe", "stats_sinks", 
  * absolute. Files that cannot be read or parsed contribute no further references.
  */
 export function findReferencedFiles(bootstrapPath: string, configYaml = ""): readonly ReferencedFile[] {
+  return findFilesReferencedBy([readTextOrEmpty(bootstrapPath), configYaml]);
+}
+
+/** Like {@link findReferencedFiles}, for the texts of bootstraps and values of `--config-yaml`. */
+export function findFilesReferencedBy(texts: readonly string[]): readonly ReferencedFile[] {
   const found = new Map<string, ReferencedFile>();
   const resources: string[] = [];
   const addFiles = (tree: unknown, isSdsSecret: boolean) => {
@@ -52,7 +57,7 @@ export function findReferencedFiles(bootstrapPath: string, configYaml = ""): rea
       if (file.hasResources) resources.push(path);
     }
   };
-  for (const text of [readTextOrEmpty(bootstrapPath), configYaml]) addFiles(parseYamlIfItMentionsFiles(text), false);
+  for (const text of texts) addFiles(parseYamlIfItMentionsFiles(text), false);
   for (const path of resources) {
     for (
       const resource of asObjectList(getProtoField(parseYamlIfItMentionsFiles(readTextOrEmpty(path)), "resources"))

@@ -4,6 +4,7 @@ import { getTemporaryPath } from "../../base/temporary_name.ts";
 import { type FileContent, readAndHashFile, sha256 } from "../../base/content.ts";
 import { describeError } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
+import { snapshotName } from "../../core/model/epoch.ts";
 
 /** The path of a bootstrap snapshot, or the reason why it could not be written. */
 export type SnapshotResult =
@@ -16,6 +17,16 @@ export type SnapshotResult =
  */
 const PRUNE_MIN_AGE_MS = 60_000;
 
+/** A bootstrap's content, and the path from whose extension Envoy infers its format. */
+export interface BootstrapContent {
+  readonly digest: string;
+  readonly bytes: Uint8Array<ArrayBuffer>;
+  readonly path: string;
+}
+
+/** How many of the most recently used bootstraps are kept in any case, because a request may be about to name one. */
+const KEPT_RECENT = 3;
+
 /**
  * Stores copies of bootstraps in the state directory, named by their SHA-256. Envoy starts from such a snapshot, so it
  * runs exactly the content that was validated.
@@ -23,71 +34,89 @@ const PRUNE_MIN_AGE_MS = 60_000;
 export class Snapshots {
   readonly #directory: string;
   readonly #isShared: boolean;
-  readonly #listRetained: () => Promise<readonly string[]>;
+  readonly #listInUse: () => readonly string[];
   /** Serializes file operations, so that pruning cannot remove a snapshot that was just found to exist. */
   readonly #queue = new TaskQueue();
-  /** The digests of the two latest snapshots. They are never pruned, since an epoch may be about to start from one. */
   #recentDigests: readonly string[] = [];
-  /** The content of each snapshot by stem, so that it can be restored if another supervisor prunes the file. */
-  readonly #contentByStem = new Map<string, Uint8Array<ArrayBuffer>>();
+  /** By digest. A file can change before its preflight, and another supervisor can prune a snapshot. */
+  readonly #contents = new Map<string, BootstrapContent>();
+  /** The results of `saveDerived`, by the stem of their file name. */
+  readonly #derived = new Map<string, Uint8Array<ArrayBuffer>>();
 
   /**
    * @param options.isShared Whether another supervisor uses the same state directory. Its recent snapshots are then not
    *   pruned.
-   * @param options.listRetained Returns the digests of further snapshots that must not be pruned.
+   * @param options.listInUse Returns the digests of the bootstraps that the service may still need.
    */
   constructor(
     stateDir: string,
-    { isShared = false, listRetained = (): Promise<readonly string[]> => Promise.resolve([]) } = {},
+    { isShared = false, listInUse = (): readonly string[] => [] } = {},
   ) {
-    this.#listRetained = listRetained;
+    this.#listInUse = listInUse;
     this.#isShared = isShared;
     this.#directory = join(stateDir, "bootstrap");
   }
 
+  /** Keeps a bootstrap in memory for as long as it is in use. */
+  remember(content: BootstrapContent): void {
+    const { digest } = content;
+    this.#recentDigests = [digest, ...this.#recentDigests.filter((other) => other !== digest)].slice(0, KEPT_RECENT);
+    this.#contents.set(digest, content);
+    this.#forgetUnused();
+  }
+
+  /** Reads a bootstrap file, and remembers its content. */
+  async readFile(path: string): Promise<FileContent> {
+    const file = await readAndHashFile(path);
+    if (file.kind === "read") this.remember({ ...file, path });
+    return file;
+  }
+
+  /** Returns a remembered bootstrap, without reading a file. */
+  get(digest: string): BootstrapContent | undefined {
+    return this.#contents.get(digest);
+  }
+
+  /** Returns a bootstrap from memory or from its snapshot, or undefined if that is missing or damaged. */
+  async find(digest: string): Promise<BootstrapContent | undefined> {
+    if (this.#contents.has(digest)) return this.#contents.get(digest);
+    const entries = await Array.fromAsync(Deno.readDir(this.#directory)).catch(() => []);
+    for (const { name } of entries.filter(({ name }) => basename(name, extname(name)) === digest)) {
+      const file = await this.readFile(join(this.#directory, name));
+      if (file.kind === "read" && file.digest === digest) return this.#contents.get(digest);
+    }
+    return undefined;
+  }
+
   /**
-   * Writes a snapshot atomically. It keeps the extension of `originalPath`, from which Envoy infers the format. The
+   * Writes a snapshot atomically. It keeps the extension of `path`, from which Envoy infers the format. The
    * file is not synced, because that would dominate the startup time; instead, an existing snapshot is compared byte by
    * byte before reuse.
    */
-  save(digest: string, originalPath: string, bytes: Uint8Array<ArrayBuffer>): Promise<SnapshotResult> {
-    this.#recentDigests = [digest, ...this.#recentDigests.filter((other) => other !== digest)].slice(0, 2);
-    this.#contentByStem.set(digest, bytes);
-    return this.#queue.run(() => this.#writeSnapshot(digest + extname(originalPath), bytes));
+  save(content: BootstrapContent): Promise<SnapshotResult> {
+    this.remember(content);
+    return this.#queue.run(() => this.#writeSnapshot(snapshotName(content.digest, content.path), content.bytes));
   }
 
   /** Writes a text protobuf that was derived from the snapshot with this digest, and is pruned together with it. */
   saveDerived(digest: string, text: string): Promise<SnapshotResult> {
     const [stem, bytes] = [`${digest}-${sha256(text).slice(0, 16)}`, new TextEncoder().encode(text)];
-    this.#contentByStem.set(stem, bytes);
+    this.#derived.set(stem, bytes);
     return this.#queue.run(() => this.#writeSnapshot(stem + ".pb_text", bytes));
   }
 
-  /** Reads the bootstrap at `path` and takes a snapshot of it. */
-  async saveFromFile(path: string): Promise<SnapshotResult> {
-    const read = await readAndHashFile(path);
-    return read.kind === "read"
-      ? await this.save(read.digest, path, read.bytes)
-      : { kind: "failed", problem: read.problem };
+  /** Removes all snapshots except the retained ones, those in use and the most recent. Errors are ignored. */
+  prune(retained: readonly string[]): Promise<void> {
+    return this.#queue.run(() => this.#removeUnused(new Set([...retained, ...this.#forgetUnused()])));
   }
 
-  /**
-   * Reads a snapshot by file name. Returns undefined if it is missing or its content does not match the digest in its
-   * name.
-   */
-  async read(name: string): Promise<Extract<FileContent, { kind: "read" }> | undefined> {
-    if (!/^[0-9a-f]{64}(\.[^./]*)?$/.test(name)) return undefined;
-    const path = join(this.#directory, name);
-    this.rewriteIfMissingOrModified(path);
-    const read = await readAndHashFile(path);
-    return read.kind === "read" && name.startsWith(read.digest) ? read : undefined;
-  }
-
-  /** Removes all snapshots except the given digests, the retained ones and the two latest. Errors are ignored. */
-  prune(keepDigests: readonly string[]): Promise<void> {
-    const keep = new Set([...keepDigests, ...this.#recentDigests]);
-    for (const stem of this.#contentByStem.keys()) if (!keep.has(stem.slice(0, 64))) this.#contentByStem.delete(stem);
-    return this.#queue.run(async () => this.#removeUnused(new Set([...keep, ...await this.#listRetained()])));
+  /** Returns the digests that are kept. */
+  #forgetUnused(): ReadonlySet<string> {
+    const kept = new Set([...this.#listInUse(), ...this.#recentDigests]);
+    for (const map of [this.#contents, this.#derived]) {
+      for (const stem of map.keys()) if (!kept.has(stem.slice(0, 64))) map.delete(stem);
+    }
+    return kept;
   }
 
   /**
@@ -95,7 +124,8 @@ export class Snapshots {
    * immediately before Envoy is spawned.
    */
   rewriteIfMissingOrModified(path: string): void {
-    const bytes = this.#contentByStem.get(basename(path, extname(path)));
+    const stem = basename(path, extname(path));
+    const bytes = this.#contents.get(stem)?.bytes ?? this.#derived.get(stem);
     if (bytes === undefined) return;
     this.#touch(path);
     if (fileContentEqualsSync(path, bytes)) return;

@@ -18,14 +18,13 @@ export type BinaryInspection =
 /** One distinct binary content, with the stats of all files that were found to contain it. */
 interface KnownBinary {
   readonly digest: string;
-  readonly size: number;
   readonly stats: Set<string>;
   sha256?: string;
   /** An open descriptor that keeps the content readable until it is hashed, even if the file is replaced. */
   held?: Deno.FsFile;
 }
 
-/** Maximum number of remembered binaries. One that is evicted and then seen again may get a different digest. */
+/** Maximum number of remembered binaries. */
 const MAX_KNOWN = 32;
 
 /**
@@ -43,11 +42,12 @@ const RECENT_WRITE_MS = 100;
 /**
  * Assigns each Envoy binary a digest that is equal for equal content, for the lifetime of this process. Hashing takes
  * 70 to 250 ms, so the digest of the first binary is derived from its stat and startup does not wait. That binary is
- * hashed later, or when another file of the same size appears.
+ * hashed later. The digest of every other binary is its SHA-256.
  */
 export class BinaryDigests {
   readonly #known: KnownBinary[] = [];
   readonly #queue = new TaskQueue();
+  #isFirstInspection = true;
   /** Number of files hashed so far. */
   hashedCount = 0;
 
@@ -58,7 +58,9 @@ export class BinaryDigests {
    * twice.
    */
   checkExecutableAndGetDigest(path: string): Promise<BinaryInspection> {
-    return this.#queue.run(() => this.#checkExecutableAndGetDigestNow(path));
+    return this.#queue.run(() =>
+      this.#checkExecutableAndGetDigestNow(path).finally(() => this.#isFirstInspection = false)
+    );
   }
 
   /** Returns whether the file still has a stat that is known to belong to `digest`. Does not read the file. */
@@ -85,10 +87,22 @@ export class BinaryDigests {
     return this.#known.find((content) => content.digest === digest)?.sha256 ?? digest;
   }
 
-  /** Returns the digest of the known binary with this SHA-256. Also accepts any result of `getSha256IfHashed`. */
-  async findDigestBySha256(sha256: string): Promise<string | undefined> {
+  /** Returns the SHA-256 of the binary with this digest, which unlike the digest is the same for the next supervisor. */
+  async toSha256(digest: string): Promise<string> {
     await this.hashPendingBinaries();
-    return this.#known.find((content) => content.sha256 === sha256 || content.digest === sha256)?.digest;
+    return this.getSha256IfHashed(digest);
+  }
+
+  /** Reverses `toSha256`. */
+  async fromSha256(sha256: string): Promise<string> {
+    await this.hashPendingBinaries();
+    return this.#known.find((content) => content.sha256 === sha256)?.digest ?? sha256;
+  }
+
+  /** Records the SHA-256 of a file that the caller has just verified, so that it is not hashed again. */
+  async addVerifiedFile(path: string, sha256: string): Promise<void> {
+    const info = await Deno.stat(path).catch(() => undefined);
+    if (info !== undefined) await this.#queue.run(() => this.#addHashed(sha256, new Set([buildStatKey(info)])));
   }
 
   close(): void {
@@ -140,33 +154,22 @@ export class BinaryDigests {
     const stat = buildStatKey(info);
     const isRacy = this.#isRecentlyModified(info);
     const stats = new Set(isRacy ? [] : [stat]);
-    if (!isRacy && !this.#known.some(({ size }) => size === info.size)) {
-      return await this.#addToCache({
-        digest: `stat:${sha256(stat).slice(0, 16)}`,
-        size: info.size,
-        stats,
-        held: file,
-      });
-    }
-    const digest = await this.#hashCached(file);
-    for (const other of this.#known) {
-      if (other.size !== info.size) continue;
-      other.sha256 ??= await this.#hashAndCloseBinary(other);
-      if (other.sha256 !== digest) continue;
-      for (const known of stats) other.stats.add(known);
-      return other;
-    }
-    return await this.#addToCache({ digest, size: info.size, stats, sha256: digest });
+    if (isRacy || !this.#isFirstInspection) return await this.#addHashed(await this.#hashCached(file), stats);
+    const first = { digest: `stat:${sha256(stat).slice(0, 16)}`, stats, held: file };
+    this.#known.push(first);
+    return first;
   }
 
-  /**
-   * Adds a binary to the cache. Older ones are hashed and closed first, because an open descriptor keeps a replaced
-   * binary's disk space in use.
-   */
-  async #addToCache(content: KnownBinary): Promise<KnownBinary> {
+  async #addHashed(sha256: string, stats: Set<string>): Promise<KnownBinary> {
     await this.#hashAllOpenBinaries();
-    this.#known.push(content);
-    for (const oldest of this.#known.splice(0, this.#known.length - MAX_KNOWN)) closeHeldFile(oldest);
+    const known = this.#known.find((content) => content.sha256 === sha256);
+    if (known !== undefined) {
+      for (const stat of stats) known.stats.add(stat);
+      return known;
+    }
+    const content = { digest: sha256, sha256, stats };
+    // The first binary stays, because it would get another digest if it were seen again.
+    if (this.#known.push(content) > MAX_KNOWN) this.#known.splice(1, 1);
     return content;
   }
 

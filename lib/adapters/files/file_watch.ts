@@ -4,14 +4,15 @@
  * @module
  */
 
-import type { Content, WatchMode } from "../../core/model/event.ts";
 import type { WatchedContent } from "../../runtime/service/ports.ts";
 import { buildStatKey, type FileContent, readAndHashFile } from "../../base/content.ts";
-import type { BinaryDigests } from "./binary_digests.ts";
+import type { BinaryDigests, BinaryInspection } from "./binary_digests.ts";
 import { type FileChange, flushInotifyEvents, watchDirectories } from "../system/inotify.ts";
 import { isMountPoint } from "../system/mounts.ts";
 import { findWatchPoints, hasSameDirectories, type WatchPoints } from "./watch_points.ts";
 import { describeError } from "../../base/errors.ts";
+import type { Content } from "../../core/model/inputs.ts";
+import type { WatchMode } from "../../core/model/desired.ts";
 
 /** Strategy for reading one kind of watched file: a small configuration file or a large binary. */
 interface ReadStrategy {
@@ -25,24 +26,20 @@ interface ReadStrategy {
 }
 
 /** Small files are read after every event, because two writes in the same kernel tick can leave the stat unchanged. */
-const smallFileStrategy: ReadStrategy = {
-  readAtEvents: true,
-  waitsForStableStat: false,
-  read: (path) => readAndHashFile(path).then(toContent),
-};
+const smallFileStrategy = { readAtEvents: true, waitsForStableStat: false };
 
-function toContent(file: FileContent): Content {
-  return file.kind === "read" ? { kind: "usable", digest: file.digest } : { kind: "unusable", problem: file.problem };
+/** Returns the digest of a file or binary, or why it cannot be used. */
+export function toContent(file: FileContent | BinaryInspection): Content {
+  return file.kind === "unusable"
+    ? { kind: "unusable", problem: file.problem }
+    : { kind: "usable", digest: file.digest };
 }
 
 function createExecutableReadStrategy(binaries: BinaryDigests): ReadStrategy {
   return {
     readAtEvents: false,
     waitsForStableStat: true,
-    async read(path) {
-      const inspection = await binaries.checkExecutableAndGetDigest(path);
-      return inspection.kind === "usable" ? inspection : { kind: "unusable", problem: inspection.problem };
-    },
+    read: (path) => binaries.checkExecutableAndGetDigest(path).then(toContent),
     onIdle: () => binaries.hashPendingBinaries(),
   };
 }
@@ -51,10 +48,12 @@ function createExecutableReadStrategy(binaries: BinaryDigests): ReadStrategy {
 export const FILE_POLL_MS = 10_000;
 
 export interface ContentWatchOptions {
-  /** Path to read instead while the watched path does not exist. */
-  readonly fallback?: string;
   /** Set this if the watched file is an Envoy binary. Its content is then identified through this digest cache. */
   readonly binaries?: BinaryDigests;
+  /** Called with each content that is read from a small file, before that is reported. */
+  readonly onRead?: (file: FileContent) => void;
+  /** Report a rewritten file even if its content is as last reported, for a listener that also reads it itself. */
+  readonly reportsRewrites?: boolean;
   /**
    * Poll interval. Polling catches changes that inotify misses (network file systems), and is the only detection while
    * the inotify watch cannot be set up.
@@ -64,7 +63,7 @@ export interface ContentWatchOptions {
   readonly watchDirectories?: typeof watchDirectories;
 }
 
-type WatchSettings = Required<Omit<ContentWatchOptions, "binaries" | "fallback">>;
+type WatchSettings = Required<Omit<ContentWatchOptions, "binaries" | "onRead">>;
 
 /**
  * Receives a watched file's new content. `lastChange` is the latest inotify event for the path since the previous call,
@@ -77,10 +76,14 @@ export class ContentWatch implements WatchedContent {
   readonly #strategy: ReadStrategy;
   readonly #settings: WatchSettings;
 
-  constructor(private readonly given: ContentWatchOptions = {}) {
-    const options = given;
+  constructor(options: ContentWatchOptions = {}) {
+    const read = async (path: string) => {
+      const file = await readAndHashFile(path);
+      options.onRead?.(file);
+      return toContent(file);
+    };
     this.#strategy = options.binaries === undefined
-      ? smallFileStrategy
+      ? { ...smallFileStrategy, read }
       : createExecutableReadStrategy(options.binaries);
     this.#settings = withDefaults(options);
   }
@@ -90,9 +93,7 @@ export class ContentWatch implements WatchedContent {
     onContentChange: ContentListener,
     mode: (mode: WatchMode, reason: string) => void,
   ): { close(): void } {
-    const { fallback } = this.given;
-    const paths = fallback === undefined ? [path] as const : [path, fallback] as const;
-    const watch = new PathWatch(paths, this.#strategy, this.#settings, onContentChange, mode);
+    const watch = new PathWatch(path, this.#strategy, this.#settings, onContentChange, mode);
     return { close: () => watch.close() };
   }
 }
@@ -101,6 +102,7 @@ function withDefaults(options: ContentWatchOptions): WatchSettings {
   return {
     pollMs: options.pollMs ?? FILE_POLL_MS,
     settleMs: options.settleMs ?? 200,
+    reportsRewrites: options.reportsRewrites ?? false,
     watchDirectories: options.watchDirectories ?? watchDirectories,
   };
 }
@@ -132,7 +134,7 @@ export function watchText(path: string, report: (text: WatchedText) => void): Te
     else report(file.why === "empty" ? { kind: "read", text: "" } : { kind: "unusable", problem: file.problem });
     first.resolve();
   };
-  const watch = new PathWatch([path], { ...smallFileStrategy, read }, withDefaults({}), onChange, () => {});
+  const watch = new PathWatch(path, { ...smallFileStrategy, read }, withDefaults({}), onChange, () => {});
   return { first: first.promise, close: () => watch.close() };
 }
 
@@ -151,7 +153,7 @@ class PathWatch {
   #moves = 0;
 
   constructor(
-    private readonly paths: readonly [string, ...string[]],
+    private readonly path: string,
     private readonly strategy: ReadStrategy,
     private readonly options: WatchSettings,
     private readonly report: ContentListener,
@@ -166,13 +168,6 @@ class PathWatch {
     clearTimeout(this.#timer);
     this.#watcher?.close();
     this.#watcher = undefined;
-  }
-
-  /**
-   * Returns the first watched path that exists. If none does, returns the last one, which is then reported as missing.
-   */
-  #pickFirstExistingPath(): string {
-    return this.paths.find((path) => exists(path)) ?? this.paths.at(-1)!;
   }
 
   get #closed(): boolean {
@@ -213,7 +208,7 @@ class PathWatch {
 
   /** Resolves the path's symlinks again and moves the inotify watches to the directories that it now passes through. */
   async #updateWatches(): Promise<void> {
-    const points = await this.#findWatchPoints();
+    const points = await findWatchPoints(this.path);
     if (this.#closed) return;
     const same = hasSameDirectories(points, this.#points);
     this.#points = points;
@@ -234,17 +229,13 @@ class PathWatch {
     } catch (error) {
       this.#watcher = undefined;
       // kubelet may have removed a ConfigMap's old directory after the path was resolved. In that case, retry.
-      if (!hasSameDirectories(points, await this.#findWatchPoints())) this.#queuedCheck = "event";
+      if (!hasSameDirectories(points, await findWatchPoints(this.path))) this.#queuedCheck = "event";
       else {this.#setWatchMode(
           "polling",
           `cannot watch ${[...points.directories.keys()].join(", ")}: ${describeError(error)}`,
         );}
     }
     old?.close();
-  }
-
-  async #findWatchPoints(): Promise<WatchPoints> {
-    return mergeWatchPoints(await Promise.all(this.paths.map(findWatchPoints)));
   }
 
   #isWatchedPath(path: string): boolean {
@@ -267,11 +258,11 @@ class PathWatch {
       return;
     }
     const moves = this.#moves;
-    let content = await this.strategy.read(this.#pickFirstExistingPath());
+    let content = await this.strategy.read(this.path);
     if (content.kind === "unusable" && this.#reported?.kind === "usable") {
       // Editors truncate or unlink a file before they write it. Report an unusable file only if it stays unusable.
       await this.#waitSettleDelay();
-      content = await this.strategy.read(this.#pickFirstExistingPath());
+      content = await this.strategy.read(this.path);
     }
     if (this.#closed) return;
     // Process pending inotify events, because the file may have been replaced during the read. If so, discard this
@@ -279,8 +270,9 @@ class PathWatch {
     flushInotifyEvents();
     if (this.#moves !== moves) return;
     // Store the stat from before the read, so that the next check detects a change made during the read.
+    const isRewritten = this.options.reportsRewrites && stat !== this.#lastStat;
     this.#lastStat = stat;
-    if (this.#reported !== undefined && isSameContent(content, this.#reported)) return;
+    if (this.#reported !== undefined && isSameContent(content, this.#reported) && !isRewritten) return;
     this.#reported = content;
     const last = this.#lastChange;
     this.#lastChange = undefined;
@@ -289,7 +281,7 @@ class PathWatch {
 
   async #readStatKey(): Promise<string> {
     try {
-      return buildStatKey(await Deno.stat(this.#pickFirstExistingPath()));
+      return buildStatKey(await Deno.stat(this.path));
     } catch (error) {
       return describeError(error);
     }
@@ -320,28 +312,12 @@ class PathWatch {
   }
 }
 
-function mergeWatchPoints(all: readonly WatchPoints[]): WatchPoints {
-  return {
-    directories: new Map(all.flatMap(({ directories }) => [...directories])),
-    paths: new Set(all.flatMap(({ paths }) => [...paths])),
-  };
-}
-
 /**
  * Returns the first path that is itself a mount point. A bind-mounted file (subPath, `docker -v FILE:FILE`) keeps its
  * old content when the file is replaced outside the container.
  */
 function findBindMountedFile(paths: ReadonlySet<string>): string | undefined {
   return [...paths].find((path) => isMountPoint(path));
-}
-
-function exists(path: string): boolean {
-  try {
-    Deno.lstatSync(path);
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 function isSameContent(one: Content, other: Content): boolean {

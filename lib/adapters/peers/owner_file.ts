@@ -6,13 +6,13 @@
  */
 
 import { join } from "node:path";
-import * as z from "zod/mini";
 import { readText } from "../../base/content.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { Owner } from "../../core/model/peer_observation.ts";
 import { MAX_BASELINE_ENTRIES, SIGNALS } from "../../core/model/traffic.ts";
 import { getTemporaryPath } from "../../base/temporary_name.ts";
 import { describeError } from "../../base/errors.ts";
+import * as z from "zod/mini";
 
 // The schemas are built lazily, because most supervisors never read owner.json and each schema costs startup time and
 // memory.

@@ -1,5 +1,6 @@
 /**
- * Runs `envoy --hot-restart-version` and `envoy --mode validate`, and caches the results by content.
+ * Runs `envoy --hot-restart-version` and `envoy --mode validate`, and caches their successes by content. A failure is
+ * not cached, because its cause may be outside the files.
  *
  * @module
  */
@@ -27,7 +28,7 @@ const MAX_CONCURRENT_CHECKS = 16;
 const MAX_PRINTED_BYTES = 64 * 1024 * 1024;
 
 /** The binary and the bootstrap snapshot on which a check runs. */
-export type CheckedFiles = Pick<Plan, "binaryPath" | "binaryDigest" | "bootstrapPath" | "bootstrapDigest">;
+export type CheckedFiles = Pick<Plan, "binaryPath" | "binary" | "bootstrapPath" | "bootstrap">;
 
 /** The output of `envoy --hot-restart-version`, or the refusal if the command failed. */
 export type HotRestartVersionResult =
@@ -38,10 +39,7 @@ export type HotRestartVersionResult =
 export interface EnvoyChecksOptions {
   readonly versionTimeoutMs?: number;
   readonly validateTimeoutMs?: number;
-  /**
-   * The number of results in each cache; default 64. Failures are cached too, because they are the ones that get
-   * retried.
-   */
+  /** The number of results in each cache; default 64. */
   readonly cacheSize?: number;
 }
 
@@ -54,17 +52,17 @@ export class EnvoyChecks {
   readonly #runs = new TaskQueue(MAX_CONCURRENT_CHECKS);
 
   constructor(private readonly options: EnvoyChecksOptions = {}) {
-    this.#versions = new AsyncCache(options.cacheSize ?? 64);
-    this.#validations = new AsyncCache(options.cacheSize ?? 64);
+    this.#versions = new AsyncCache(options.cacheSize ?? 64, ({ kind }) => kind === "printed");
+    this.#validations = new AsyncCache(options.cacheSize ?? 64, (refusal) => refusal === undefined);
   }
 
   /** Returns the output of `envoy --hot-restart-version`, for example `11.104`. Cached by the binary's digest. */
   async readHotRestartVersion(
-    plan: Pick<Plan, "binaryPath" | "binaryDigest">,
+    plan: Pick<Plan, "binaryPath" | "binary">,
     signal: AbortSignal,
   ): Promise<HotRestartVersionResult> {
     return (await this.#versions.getOrCompute(
-      plan.binaryDigest,
+      plan.binary,
       signal,
       (abortSignal) => this.#runVersionCommand(plan.binaryPath, abortSignal),
     ))
@@ -84,7 +82,7 @@ export class EnvoyChecks {
     signal: AbortSignal,
     explain?: (stderr: string) => string,
   ): Promise<{ readonly refusal: Refusal | undefined; readonly cached: boolean }> {
-    const key = [plan.binaryDigest, plan.bootstrapDigest, serializeEnvoyFlags(flags), filesFingerprint].join("\n");
+    const key = [plan.binary, plan.bootstrap, serializeEnvoyFlags(flags), filesFingerprint].join("\n");
     const { value, cached } = await this.#validations.getOrCompute(
       key,
       signal,
@@ -112,29 +110,26 @@ export class EnvoyChecks {
     return refusal("bootstrap_invalid", `Envoy prints more than ${MAX_PRINTED_BYTES} bytes for it, epochd's limit`);
   }
 
-  async #runVersionCommand(path: string, signal: AbortSignal): Promise<CacheableResult<HotRestartVersionResult>> {
+  async #runVersionCommand(path: string, signal: AbortSignal): Promise<HotRestartVersionResult> {
     const timeoutMs = this.options.versionTimeoutMs ?? 5000;
     const result = await this.#runs.run(() =>
       runRetryingOnTextFileBusy(path, ["--hot-restart-version"], { timeoutMs, signal })
     );
-    const refuse = (name: Refusal, final: boolean): CacheableResult<HotRestartVersionResult> => ({
-      value: { kind: "refused", refusal: name },
-      final,
-    });
+    const refuse = (refusal: Refusal) => ({ kind: "refused", refusal }) as const;
     const call = `run ${path} --hot-restart-version`;
     switch (result.kind) {
       case "failed":
-        return refuse(execErrorToRefusal(path, result.error), false);
+        return refuse(execErrorToRefusal(path, result.error));
       case "timeout":
-        return refuse(refusal("binary_hangs", `${call}: did not exit within ${timeoutMs} ms`), false);
+        return refuse(refusal("binary_hangs", `${call}: did not exit within ${timeoutMs} ms`));
       case "aborted":
-        return refuse(refusal("stopping", `${call}: cancelled`), false);
+        return refuse(refusal("stopping", `${call}: cancelled`));
       case "ended": {
         // Envoy 1.38.3 to 1.40.0 print the version on stderr, possibly after warnings (from cgroup_cpu_util.cc, on
         // unexpected cgroup v1 layouts), so take the last line.
         const version = (result.stdout.trim() || result.stderr.trim()).split("\n").at(-1)!.trim();
         if (result.code === 0 && /^\S{1,64}$/.test(version)) {
-          return { value: { kind: "printed", version }, final: true };
+          return { kind: "printed", version };
         }
         const output = collapseWhitespace(result.stderr || result.stdout) || "nothing";
         return refuse(
@@ -142,7 +137,6 @@ export class EnvoyChecks {
             "spawn_failed",
             `${call}: exited with code ${result.code} and printed ${output}; is it Envoy with hot restart?`,
           ),
-          true,
         );
       }
     }
@@ -153,16 +147,13 @@ export class EnvoyChecks {
     flags: EpochFlags,
     signal: AbortSignal,
     explain: ((stderr: string) => string) | undefined,
-  ): Promise<CacheableResult<Refusal | undefined>> {
+  ): Promise<Refusal | undefined> {
     const run = await this.#runInValidateMode(plan.binaryPath, buildValidateArgs(flags, plan.bootstrapPath), signal);
-    if ("name" in run) return { value: run, final: false };
-    if (run.code === 0) return { value: undefined, final: true };
+    if ("name" in run) return run;
+    if (run.code === 0) return undefined;
     const output = explain?.(run.stderr) ?? await explainBootstrapError(run.stderr, plan, flags);
-    // A crash may not be reproducible, so this result is not cached.
-    const crash = checkForCrash(plan.binaryPath, run.code, output);
-    if (crash !== undefined) return { value: crash, final: false };
-    const detail = output || `Envoy rejected the bootstrap with exit code ${run.code}`;
-    return { value: refusal("bootstrap_invalid", detail), final: true };
+    return checkForCrash(plan.binaryPath, run.code, output) ??
+      refusal("bootstrap_invalid", output || `Envoy rejected the bootstrap with exit code ${run.code}`);
   }
 
   /** Returns a refusal if the run failed for a reason that says nothing about the bootstrap. */
@@ -210,12 +201,6 @@ async function runRetryingOnTextFileBusy(path: string, args: readonly string[], 
   }
 }
 
-interface CacheableResult<T> {
-  readonly value: T;
-  /** False for a transient result, such as a timeout or a cancellation, which must not be cached. */
-  readonly final: boolean;
-}
-
 /**
  * Caches the results of an async computation by key. Concurrent callers share one computation, which is aborted when
  * all of them have aborted.
@@ -227,12 +212,12 @@ class AsyncCache<T> {
     { readonly promise: Promise<T>; readonly controller: AbortController; waiting: number }
   >();
 
-  constructor(private readonly limit: number) {}
+  constructor(private readonly limit: number, private readonly isCacheable: (value: T) => boolean) {}
 
   async getOrCompute(
     key: string,
     signal: AbortSignal,
-    compute: (abortSignal: AbortSignal) => Promise<CacheableResult<T>>,
+    compute: (abortSignal: AbortSignal) => Promise<T>,
   ): Promise<{ readonly value: T; readonly cached: boolean }> {
     const known = this.#results.get(key);
     if (known !== undefined || this.#results.has(key)) return { value: known as T, cached: true };
@@ -253,11 +238,11 @@ class AsyncCache<T> {
     }
   }
 
-  #startComputation(key: string, compute: (abortSignal: AbortSignal) => Promise<CacheableResult<T>>) {
+  #startComputation(key: string, compute: (abortSignal: AbortSignal) => Promise<T>) {
     const controller = new AbortController();
-    const promise = compute(controller.signal).then(({ value, final }) => {
+    const promise = compute(controller.signal).then((value) => {
       if (this.#inFlight.get(key) === computation) this.#inFlight.delete(key);
-      if (final) {
+      if (this.isCacheable(value)) {
         this.#results.set(key, value);
         for (const oldest of this.#results.keys()) if (this.#results.size > this.limit) this.#results.delete(oldest);
       }

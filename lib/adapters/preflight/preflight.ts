@@ -1,9 +1,6 @@
-import type { Plan } from "../../core/model/epoch.ts";
-import type { BinaryReference, Substitutes, WatchedFile } from "../../core/model/probation.ts";
+import { type Plan, snapshotName } from "../../core/model/epoch.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
-import type { ValidationShortcut } from "../../core/model/event.ts";
-import type { Preflight, PreflightOutcome, PreflightRequest } from "../../runtime/service/ports.ts";
-import type { Executable } from "../../runtime/binaries/binary_store.ts";
+import type { Preflight, PreflightOutcome } from "../../runtime/service/ports.ts";
 import { checkResourceFiles, type ResourceCheckResult } from "./resource_check.ts";
 import {
   type Bootstrap,
@@ -14,39 +11,31 @@ import {
 } from "./bootstrap.ts";
 import { removeAdminSocketOptions } from "../bootstrap/merged_bootstrap.ts";
 import { parsePrintedMessage } from "../bootstrap/text_proto.ts";
-import { type FileContent, fingerprintFileStats, readAndHashFile, sha256 } from "../../base/content.ts";
-import type { BinaryDigests, BinaryInspection } from "../files/binary_digests.ts";
+import { fingerprintFileStats, sha256 } from "../../base/content.ts";
 import { type EpochFlags, serializeEnvoyFlags } from "../bootstrap/argv.ts";
 import { findFlagValue } from "../../config/rules/envoy_args.ts";
 import type { CheckedFiles, EnvoyChecks } from "./checks.ts";
 import { checkBinaryHeader } from "../processes/child_process.ts";
 import type { StaticAddress } from "../bootstrap/static_addresses.ts";
-import type { Snapshots } from "../bootstrap/snapshots.ts";
+import type { BootstrapContent, Snapshots } from "../bootstrap/snapshots.ts";
 import { toConnectableAddress } from "../bootstrap/admin_address.ts";
 import type { StaticListener } from "../../core/model/sockets.ts";
+import type { PreflightRequest } from "../../core/model/effect.ts";
+import { BinaryFinder } from "../rollback/binary_finder.ts";
+import { type Inputs, NO_CONTENT } from "../../core/model/inputs.ts";
+import type { ServiceConfig } from "../../settings/service_config.ts";
+import { shortDigest } from "../../observe/format.ts";
 
 /** The inputs and dependencies of `EnvoyPreflight`. */
 export interface EnvoyPreflightOptions {
-  /** The path of the Envoy binary. It must contain a slash, because PATH is not searched. */
-  readonly envoyPath: string;
-  /**
-   * Resolves the verified binary to run, if it can differ from `envoyPath`. Returns the file's real path, not a
-   * symbolic link.
-   */
-  readonly executable?: () => Promise<Executable>;
-  /** Returns a path that runs an earlier binary (`BinaryFinder.findExecutable`). */
-  readonly findExecutable?: (binary: BinaryReference) => Promise<Executable>;
-  /** Whether a path is that of a binary in the binary store. */
-  readonly isBinaryStored?: (path: string) => boolean;
-  /** Called when a first start uses the configured file at `path`, because its substitute is unavailable. */
-  readonly onSubstituteUnavailable?: (path: string, problem: string) => void;
-  readonly bootstrapPath: string;
-  readonly flags: () => EpochFlags;
+  /** The current paths of the files. `envoyPath` must contain a slash, because PATH is not searched. */
+  readonly getPaths: () => Pick<ServiceConfig, "envoyConfig" | "envoyPath">;
+  readonly getFlags: (plan: Inputs) => EpochFlags;
   /** The socket path for the admin that epochd adds to a bootstrap without one (`getAddedAdminPath`). */
   readonly addedAdminPath: string;
   /** Called when a bootstrap passes that epochd cannot parse, so that only Envoy has checked it. */
   readonly onUnparsed?: (bootstrapDigest: string, problem: string) => void;
-  readonly binaries: BinaryDigests;
+  readonly finder: BinaryFinder;
   readonly snapshots: Snapshots;
   readonly checks: EnvoyChecks;
   /**
@@ -79,19 +68,35 @@ interface KnownSockets extends BootstrapSockets {
   readonly derivedText?: string;
 }
 
-interface ChosenBootstrap {
-  readonly bootstrapPath: string;
-  readonly bootstrap: FileContent;
+/** The content that a preflight checks. */
+interface Candidate {
+  readonly request: PreflightRequest;
+  readonly signal: AbortSignal;
+  readonly bootstrap: BootstrapContent;
+  readonly parsed: Bootstrap;
+  readonly binary: Pick<Plan, "binary" | "binaryPath">;
+  readonly flags: EpochFlags;
+  /** Why content was taken from its file instead of by its digest. */
+  readonly unavailable?: string;
 }
 
-interface ChosenBinary {
-  /** The path to execute. */
-  readonly envoyPath: string;
-  /** The path in the plan. It differs from `envoyPath` if the file has been replaced or deleted. */
-  readonly originalPath: string;
-  readonly binary: BinaryInspection;
+/** A candidate whose plan is known. */
+interface Planned extends Candidate {
+  readonly plan: Plan;
+  readonly sockets: KnownSockets;
+  /** A fingerprint of the referenced files. It never repeats for an unparsed bootstrap, which may refer to any file. */
+  readonly files: string;
 }
 
+type Passed = Omit<Extract<PreflightOutcome, { kind: "passed" }>, "kind" | "plan" | "cached">;
+
+const CANCELLED = refusal("stopping", "preflight was cancelled");
+
+const BOOTSTRAP_REFUSALS = {
+  missing: "bootstrap_missing",
+  unreadable: "bootstrap_unreadable",
+  empty: "bootstrap_invalid",
+} as const;
 const NOT_PRINTED = refusal(
   "bootstrap_invalid",
   "Envoy accepts the bootstrap, but epochd cannot get its admin address from Envoy; write it and any --config-yaml " +
@@ -107,12 +112,6 @@ const UNSUPPORTED_ADMIN = refusal(
  * and admin address to use.
  */
 export class EnvoyPreflight implements Preflight {
-  /**
-   * For each validated combination of binary, bootstrap and flags, a fingerprint of the files that the bootstrap
-   * referenced at that time. The map is discarded when the settings change.
-   */
-  readonly #fileStatsAtLastPass = new Map<string, string>();
-
   /** Caches the most recently parsed bootstrap. */
   #parsed: { readonly of: string; readonly bootstrap: Bootstrap } | undefined;
   /** Caches the bootstrap that Envoy has most recently printed. */
@@ -123,194 +122,139 @@ export class EnvoyPreflight implements Preflight {
   constructor(private readonly options: EnvoyPreflightOptions) {}
 
   async run(request: PreflightRequest, signal: AbortSignal): Promise<PreflightOutcome> {
-    const bootstrap = await this.#chooseBootstrap(request);
-    if ("name" in bootstrap) return toRefusedOutcome(bootstrap);
-    const binary = await this.#chooseBinary(request);
-    if ("name" in binary) return toRefusedOutcome(binary);
-    const outcome = await this.#check(request, bootstrap, binary, signal);
-    if (outcome.kind === "refused") return outcome;
-    // The path of a descriptor or a copy is short-lived, so the spawn resolves it again.
-    const binaryPath = binary.originalPath;
-    const stored = this.options.isBinaryStored?.(binaryPath) ? { isBinaryStored: true } as const : {};
-    return { ...outcome, plan: { ...outcome.plan, binaryPath, ...stored } };
+    const refuse = (refusal: Refusal) => ({ kind: "refused", refusal: signal.aborted ? CANCELLED : refusal }) as const;
+    const candidate = await this.#findContent(request, signal);
+    if ("name" in candidate) return refuse(candidate);
+    // Nothing may be written before this: the state directory may belong to another supervisor that uses the base id.
+    const obstacle = checkBinaryHeader(candidate.binary.binaryPath) ?? await this.#checkBaseId(candidate);
+    if (obstacle !== undefined) return refuse(obstacle);
+    const planned = await this.#buildPlan(candidate);
+    if ("name" in planned) return refuse(planned);
+    const result = await this.#checkPredecessor(planned) ?? await this.#checkPlan(planned);
+    if ("name" in result) return refuse(result);
+    if (signal.aborted) return refuse(CANCELLED);
+    const { plan, unavailable } = planned;
+    return { kind: "passed", plan, cached: result.known !== undefined, ...result, unavailable };
   }
 
-  async identifyInputs(substitutes: Substitutes): Promise<string | undefined> {
-    const request = { depth: "full", provenKeys: [], joining: false, ...substitutes } as const;
-    const [file, executable] = [await this.#chooseBootstrap(request), await this.#chooseBinary(request)];
-    if ("name" in file || "name" in executable) return undefined;
-    const [{ bootstrap, bootstrapPath }, { binary }] = [file, executable];
-    if (bootstrap.kind === "unusable" || binary.kind === "unusable") return undefined;
-    const parsed = this.#parseBootstrap(bootstrap, bootstrapPath);
-    if (parsed.kind === "unparsed") return undefined;
-    return `${this.#computeKey(bootstrap.digest, binary.digest)} ${await fingerprintFileStats(parsed.namedFiles)}`;
+  async fingerprintReferencedFiles(plan: Inputs): Promise<string | undefined> {
+    const bootstrap = this.options.snapshots.get(plan.bootstrap);
+    const parsed = bootstrap && this.#parseBootstrap(bootstrap, this.options.getFlags(plan));
+    return parsed?.kind === "parsed" ? await fingerprintFileStats(parsed.namedFiles) : undefined;
   }
 
-  #computeKey(bootstrapDigest: string, binaryDigest: string): string {
-    return sha256([bootstrapDigest, binaryDigest, serializeEnvoyFlags(this.options.flags())].join("\n"));
-  }
-
-  async #check(
-    request: PreflightRequest,
-    { bootstrapPath, bootstrap }: ChosenBootstrap,
-    { envoyPath, binary }: ChosenBinary,
-    signal: AbortSignal,
-  ): Promise<PreflightOutcome> {
-    const { snapshots } = this.options;
-    if (bootstrap.kind === "unusable") {
-      const names = {
-        missing: "bootstrap_missing",
-        unreadable: "bootstrap_unreadable",
-        empty: "bootstrap_invalid",
-      } as const;
-      return toRefusedOutcome(refusal(names[bootstrap.why], bootstrap.problem));
-    }
-    if (binary.kind === "unusable") {
-      const names = {
-        missing: "binary_missing",
-        not_executable: "binary_not_executable",
-        unreadable: "binary_not_executable",
-      } as const;
-      return toRefusedOutcome(refusal(names[binary.why], binary.problem));
-    }
-    const checkedDigests = { bootstrapDigest: bootstrap.digest, binaryDigest: binary.digest };
-    const refuse = (name: Refusal): PreflightOutcome => ({ kind: "refused", refusal: name, checkedDigests });
-    const problem = checkBinaryHeader(envoyPath);
-    if (problem !== undefined) return refuse(problem);
-    const parsed = this.#parseBootstrap(bootstrap, bootstrapPath);
-    // Check this before writing anything: the state directory may belong to another supervisor that uses the base id.
-    if (request.depth === "first") {
-      const layout = async () => {
-        const printed = await this.options.checks.readHotRestartVersion(
-          { ...checkedDigests, binaryPath: envoyPath },
-          signal,
-        );
-        return printed.kind === "printed" ? printed.version : undefined;
-      };
-      const obstacle = await this.options.checkFirstStart?.(layout);
-      if (obstacle !== undefined) return toRefusedOutcome(obstacle);
-    }
-    const snapshot = await snapshots.save(bootstrap.digest, bootstrapPath, bootstrap.bytes);
-    // Failing to save a copy of the bootstrap (a full disk) does not make it invalid, so omit the digests that would
-    // mark it as bad.
-    if (snapshot.kind === "failed") return toRefusedOutcome(refusal("snapshot_failed", snapshot.problem));
-    // An unparsed bootstrap may refer to any file, so no earlier validation applies to it.
-    const files = parsed.kind === "parsed" ? await fingerprintFileStats(parsed.namedFiles) : crypto.randomUUID();
-    const proof = parsed.kind === "parsed"
-      ? await this.#computeConfigFingerprint(envoyPath, bootstrap.digest, parsed.namedFiles)
-      : undefined;
-    const key = this.#computeKey(bootstrap.digest, binary.digest);
-    const checked = { ...checkedDigests, bootstrapPath: snapshot.path, binaryPath: envoyPath };
-    const content = await this.#findSockets(parsed, checked, key, files, signal);
-    if (signal.aborted) return toRefusedOutcome(refusal("stopping", "preflight was cancelled"));
-    if ("name" in content) {
-      return refuse(
-        parsed.kind === "parsed" ? content : addSyntaxErrorPosition(content, bootstrapPath, parsed.problem),
+  /** Finds the bootstrap and the binary by their digests. Content that is gone is replaced by its file, if allowed. */
+  async #findContent(request: PreflightRequest, signal: AbortSignal): Promise<Candidate | Refusal> {
+    const { snapshots, finder, getFlags } = this.options;
+    const { plan, isExact } = request;
+    const stored = await snapshots.find(plan.bootstrap) ??
+      refusal(
+        "bootstrap_missing",
+        `the snapshot of the bootstrap ${shortDigest(plan.bootstrap)} is missing or damaged`,
       );
+    const bootstrap = "name" in stored && (!isExact || plan.bootstrap === NO_CONTENT)
+      ? await this.#readBootstrap(plan)
+      : stored;
+    if ("name" in bootstrap) return bootstrap;
+    const path = await finder.find(plan.binary);
+    const binary = typeof path === "string"
+      ? { binary: plan.binary, binaryPath: path }
+      : !isExact || plan.binary === NO_CONTENT
+      ? await this.#inspectBinary()
+      : path;
+    if ("name" in binary) return binary;
+    const problems = [stored, path].flatMap((one) => typeof one === "object" && "name" in one ? one.detail : []);
+    const flags = getFlags(plan);
+    const parsed = this.#parseBootstrap(bootstrap, flags);
+    return { request, signal, bootstrap, parsed, binary, flags, unavailable: problems.join("; ") || undefined };
+  }
+
+  async #readBootstrap(plan: Inputs): Promise<BootstrapContent | Refusal> {
+    const { envoyConfig: path } = this.options.getPaths();
+    const file = await this.options.snapshots.readFile(path);
+    if (file.kind === "unusable") return refusal(BOOTSTRAP_REFUSALS[file.why], file.problem);
+    // What has appeared since has been neither accepted nor approved.
+    if (plan.bootstrap === NO_CONTENT) {
+      return refusal("bootstrap_missing", `${path} could not be read at the time of the request`);
     }
-    if (parsed.kind === "unparsed") this.options.onUnparsed?.(bootstrap.digest, parsed.problem);
-    const { derivedText } = content;
-    const derived = derivedText === undefined ? undefined : await snapshots.saveDerived(bootstrap.digest, derivedText);
-    if (derived?.kind === "failed") return toRefusedOutcome(refusal("snapshot_failed", derived.problem));
+    return { ...file, path };
+  }
+
+  async #inspectBinary(): Promise<Candidate["binary"] | Refusal> {
+    const { envoyPath: binaryPath } = this.options.getPaths();
+    const file = await this.options.finder.inspect(binaryPath);
+    if (file.kind === "usable") return { binary: file.digest, binaryPath };
+    return refusal(file.why === "missing" ? "binary_missing" : "binary_not_executable", file.problem);
+  }
+
+  async #checkBaseId({ request, binary, signal }: Candidate): Promise<Refusal | undefined> {
+    if (request.depth !== "first") return undefined;
+    return await this.options.checkFirstStart?.(async () => {
+      const printed = await this.options.checks.readHotRestartVersion(binary, signal);
+      return printed.kind === "printed" ? printed.version : undefined;
+    });
+  }
+
+  /** Takes the snapshot, and finds the sockets. */
+  async #buildPlan(candidate: Candidate): Promise<Planned | Refusal> {
+    const { snapshots, onUnparsed } = this.options;
+    const { request, bootstrap, parsed, binary, flags } = candidate;
+    const snapshot = await snapshots.save(bootstrap);
+    if (snapshot.kind === "failed") return refusal("snapshot_failed", snapshot.problem);
+    const referencedFiles = parsed.kind === "parsed" ? await fingerprintFileStats(parsed.namedFiles) : undefined;
+    const files = referencedFiles ?? crypto.randomUUID();
+    const checked = { ...binary, bootstrap: bootstrap.digest, bootstrapPath: snapshot.path };
+    const sockets = await this.#findSockets(candidate, checked, files);
+    if ("name" in sockets) {
+      return parsed.kind === "parsed" ? sockets : addSyntaxErrorPosition(sockets, bootstrap.path, parsed.problem);
+    }
+    if (parsed.kind === "unparsed") onUnparsed?.(bootstrap.digest, parsed.problem);
+    const derived = sockets.derivedText && await snapshots.saveDerived(bootstrap.digest, sockets.derivedText) ||
+      undefined;
+    if (derived?.kind === "failed") return refusal("snapshot_failed", derived.problem);
     const plan: Plan = {
-      proof,
-      key,
-      inputs: parsed.kind === "parsed" ? `${key} ${files}` : undefined,
       ...checked,
-      ...(derived && { derivedBootstrapPath: derived.path }),
-      ...this.#planSockets(content),
-      ...(content.hasDynamicListeners ? { hasDynamicListeners: true } : {}),
-      ...(content.hasDynamicListeners || content.hasTelemetry ? { buffersTelemetry: true } : {}),
-      ...(content.canStopAccepting ? { canStopAccepting: true } : {}),
-      adminLayer: content.adminLayer,
+      ...this.#describeSockets(sockets),
+      flags: request.plan.flags,
+      drainTimeMs: flags.drainTimeMs,
+      parentShutdownTimeMs: flags.parentShutdownTimeMs,
+      derivedBootstrapPath: derived?.path,
+      referencedFiles,
+      proof: await this.#computeProof(candidate),
     };
-    if (request.joining || request.hotRestartVersion !== undefined) {
-      const missing = await this.options.checkHandoff?.();
-      if (missing !== undefined) return toRefusedOutcome(missing);
-      const fixed = request.hotRestartVersion === undefined
-        ? undefined
-        : this.options.checkInheritable?.(content.listeners);
-      if (fixed !== undefined) return refuse(fixed);
+    return { ...candidate, plan, sockets, files };
+  }
+
+  /** Checks that the running Envoy, if there is one to succeed, can hand over to this plan. */
+  async #checkPredecessor({ request: { joining, hotRestartVersion }, sockets }: Planned): Promise<Refusal | undefined> {
+    const { checkHandoff, checkInheritable, checkJoin } = this.options;
+    if (!joining && hotRestartVersion === undefined) return undefined;
+    return await checkHandoff?.() ??
+      (hotRestartVersion === undefined ? undefined : checkInheritable?.(sockets.listeners)) ??
+      (joining ? await checkJoin?.() : undefined);
+  }
+
+  /** Validates the bootstrap, then its xDS files, then its addresses, as far as the request's depth asks for that. */
+  async #checkPlan(planned: Planned): Promise<Passed | Refusal> {
+    const { request, plan, sockets } = planned;
+    if (request.joining && plan.proof !== undefined && plan.proof === request.proven) {
+      return { known: "runs_elsewhere" };
     }
-    if (request.joining) {
-      const problem = await this.options.checkJoin?.();
-      if (problem !== undefined) return toRefusedOutcome(problem);
-      if (plan.proof !== undefined && plan.proof === request.proven) {
-        return this.#recordSuccessfulValidation(plan, files, "runs_elsewhere");
-      }
-    }
-    const checkResources = () =>
-      checkResourceFiles(this.options.checks, plan, this.options.flags(), bootstrap.bytes, signal);
     if (request.depth === "first") {
-      this.#initialResourceError = await identifyResourceError(await checkResources());
-      return this.#recordSuccessfulValidation(plan, files);
+      this.#initialResourceError = await identifyResourceError(await this.#checkResources(planned));
     }
-    const isProven = request.provenKeys.includes(plan.key) && (this.#fileStatsAtLastPass.get(plan.key) ?? "") === files;
-    const outcome = isProven
-      ? this.#recordSuccessfulValidation(plan, files, "live_before")
-      : await this.#checkHotRestartVersionAndValidate(plan, files, request, signal);
-    if (outcome.kind === "refused") return outcome;
-    const resources = request.force === true ? undefined : await this.#excuseInitialError(await checkResources());
-    const obstacle = resources?.kind === "refused" ? resources.refusal : await this.options.checkBindable?.(
-      content.addresses,
-      envoyPath,
-    );
-    if (signal.aborted) return toRefusedOutcome(refusal("stopping", "preflight was cancelled"));
-    if (obstacle === undefined) {
-      return resources?.kind === "unknown" ? { ...outcome, filesUnchecked: resources.why } : outcome;
-    }
-    return obstacle.name === "snapshot_failed" ? toRefusedOutcome(obstacle) : refuse(obstacle);
+    if (request.depth !== "full") return {};
+    const isProven = request.provenWith === planned.files && planned.unavailable === undefined;
+    const validated = isProven ? { known: "live_before" } as const : await this.#validate(planned);
+    if ("name" in validated) return validated;
+    const resources = request.force ? undefined : await this.#excuseInitialError(await this.#checkResources(planned));
+    if (resources?.kind === "refused") return resources.refusal;
+    return await this.options.checkBindable?.(sockets.addresses, plan.binaryPath) ??
+      { ...validated, filesUnchecked: resources?.kind === "unknown" ? resources.why : undefined };
   }
 
-  /** Reads the configured bootstrap, or the snapshot that replaces it. */
-  async #chooseBootstrap(request: PreflightRequest): Promise<ChosenBootstrap | Refusal> {
-    const { bootstrapPath, snapshots } = this.options;
-    const { snapshot, insteadOf } = request;
-    const configured = { bootstrapPath, bootstrap: await readAndHashFile(bootstrapPath) };
-    const digest = configured.bootstrap.kind === "read" ? configured.bootstrap.digest : undefined;
-    if (snapshot === undefined || !isSubstituted(digest, insteadOf?.bootstrap)) return configured;
-    const kept = await snapshots.read(snapshot);
-    if (kept !== undefined) return { bootstrapPath: snapshot, bootstrap: kept };
-    const missing = refusal("bootstrap_missing", `the bootstrap snapshot ${snapshot} is missing or damaged`);
-    return this.#refuseUnlessFirstStart(request, "bootstrap", missing) ?? configured;
-  }
-
-  /** Inspects the configured binary, or the earlier one that replaces it. */
-  async #chooseBinary(request: PreflightRequest): Promise<ChosenBinary | Refusal> {
-    const { binary: substitute, insteadOf } = request;
-    const configured = await this.#inspectConfiguredBinary();
-    const digest = "binary" in configured && configured.binary.kind === "usable" ? configured.binary.digest : undefined;
-    if (substitute === undefined || !isSubstituted(digest, insteadOf?.binary)) return configured;
-    const found = await this.options.findExecutable?.(substitute);
-    if (found?.kind === "found") {
-      const binary = { kind: "usable", digest: substitute.digest } as const;
-      return { envoyPath: found.path, originalPath: substitute.path, binary };
-    }
-    const missing = found?.refusal ?? refusal("binary_missing", `cannot run an earlier version of ${substitute.path}`);
-    return this.#refuseUnlessFirstStart(request, "binary", missing) ?? configured;
-  }
-
-  async #inspectConfiguredBinary(): Promise<ChosenBinary | Refusal> {
-    const executable = await this.options.executable?.() ?? { kind: "found", path: this.options.envoyPath };
-    if (executable.kind === "refused") return executable.refusal;
-    const { path } = executable;
-    return {
-      envoyPath: path,
-      originalPath: path,
-      binary: await this.options.binaries.checkExecutableAndGetDigest(path),
-    };
-  }
-
-  /**
-   * Decides what happens if a substitute is unavailable. A start or failover uses the configured file, because nothing
-   * else would serve. A join never falls back to a file in `insteadOf`, because the peer keeps serving.
-   */
-  #refuseUnlessFirstStart(request: PreflightRequest, subject: WatchedFile, missing: Refusal): Refusal | undefined {
-    const isFirstStart = request.depth === "first" || (request.joining && request.insteadOf?.[subject] === undefined);
-    if (!isFirstStart) return missing;
-    const { bootstrapPath, envoyPath, onSubstituteUnavailable } = this.options;
-    onSubstituteUnavailable?.(subject === "bootstrap" ? bootstrapPath : envoyPath, missing.detail);
-    return undefined;
+  #checkResources({ plan, flags, bootstrap, signal }: Planned): Promise<ResourceCheckResult> {
+    return checkResourceFiles(this.options.checks, plan, flags, bootstrap.bytes, signal);
   }
 
   /** No epoch has loaded a resource that was invalid from the start, so a successor loses nothing by rejecting it. */
@@ -320,69 +264,46 @@ export class EnvoyPreflight implements Preflight {
     return { kind: "unknown", why: `invalid since the first epoch started: ${result.refusal.detail}` };
   }
 
-  /** Removes all bootstrap snapshots except those with the given digests. Errors are ignored. */
-  prune(bootstrapDigestsToKeep: readonly string[]): Promise<void> {
-    return this.options.snapshots.prune(bootstrapDigestsToKeep);
-  }
-
   /**
    * Computes a hash of bootstrap, binary and flags, which lets a pod skip validation if its peer already runs the same.
    * Returns undefined if the bootstrap refers to other files, because those can differ between pods.
    */
-  async #computeConfigFingerprint(
-    envoyPath: string,
-    bootstrapDigest: string,
-    namedFiles: readonly string[],
-  ): Promise<string | undefined> {
-    const { fingerprint, flags } = this.options;
-    if (fingerprint === undefined || namedFiles.length > 0) return undefined;
-    const binary = await fingerprint(envoyPath);
-    return binary === undefined
-      ? undefined
-      : sha256([bootstrapDigest, binary, serializeEnvoyFlags(flags())].join("\n"));
+  async #computeProof({ parsed, bootstrap, binary, flags }: Candidate): Promise<string | undefined> {
+    if (parsed.kind !== "parsed" || parsed.namedFiles.length > 0) return undefined;
+    const fingerprint = await this.options.fingerprint?.(binary.binaryPath);
+    return fingerprint && sha256([bootstrap.digest, fingerprint, serializeEnvoyFlags(flags)].join("\n"));
   }
 
-  async #checkHotRestartVersionAndValidate(
-    plan: Plan,
-    filesFingerprint: string,
-    request: PreflightRequest,
-    signal: AbortSignal,
-  ): Promise<PreflightOutcome> {
-    const { checks, flags } = this.options;
-    const checkedDigests = { bootstrapDigest: plan.bootstrapDigest, binaryDigest: plan.binaryDigest };
-    const validate = () => checks.validate(plan, flags(), filesFingerprint, signal);
+  /** Compares the hot restart versions, and runs `envoy --mode validate`. */
+  async #validate({ request, plan, flags, files, signal }: Planned): Promise<Passed | Refusal> {
+    const { checks } = this.options;
+    const validate = () => checks.validate(plan, flags, files, signal);
     // When taking over from another pod, run both checks in parallel: a rollout is waiting, and the new pod's CPUs are
     // idle.
     const [printed, validated] = await Promise.all([
       checks.readHotRestartVersion(plan, signal),
       request.joining ? validate() : undefined,
     ]);
-    if (signal.aborted) return toRefusedOutcome(refusal("stopping", "preflight was cancelled"));
-    if (printed.kind === "refused") return { kind: "refused", refusal: printed.refusal, checkedDigests };
+    if (printed.kind === "refused") return printed.refusal;
     const wanted = request.hotRestartVersion;
-    if (wanted !== undefined && wanted !== "" && printed.version !== wanted) {
+    if (wanted && printed.version !== wanted) {
       const versions =
         `${plan.binaryPath} prints hot restart version ${printed.version}, the serving epoch has ${wanted}`;
       const advice = request.joining
         ? "the new Envoy can start only after the running one has exited"
         : "use `epochd restart --cold` to switch to it";
-      const detail = `${versions}: a hot restart between them is not possible; ${advice}`;
-      return { kind: "refused", refusal: refusal("hot_restart_version_differs", detail), checkedDigests };
+      return refusal(
+        "hot_restart_version_differs",
+        `${versions}: a hot restart between them is not possible; ${advice}`,
+      );
     }
-    const verdict = validated ?? await validate();
-    if (signal.aborted) return toRefusedOutcome(refusal("stopping", "preflight was cancelled"));
-    if (verdict.refusal !== undefined) return { kind: "refused", refusal: verdict.refusal, checkedDigests };
-    return this.#recordSuccessfulValidation(plan, filesFingerprint, verdict.cached ? "checked_before" : undefined);
+    const { refusal: invalid, cached } = validated ?? await validate();
+    return invalid ?? { known: cached ? "checked_before" : undefined };
   }
 
-  #recordSuccessfulValidation(plan: Plan, filesFingerprint: string, known?: ValidationShortcut): PreflightOutcome {
-    this.#fileStatsAtLastPass.set(plan.key, filesFingerprint);
-    return { kind: "passed", plan, cached: known !== undefined, known };
-  }
-
-  #parseBootstrap({ digest, bytes }: { readonly digest: string; readonly bytes: Uint8Array }, path: string): Bootstrap {
-    const configYaml = findFlagValue(this.options.flags().userArgs, "--config-yaml");
-    const of = `${digest} ${configYaml}`;
+  #parseBootstrap({ digest, bytes, path }: BootstrapContent, { userArgs }: EpochFlags): Bootstrap {
+    const configYaml = findFlagValue(userArgs, "--config-yaml");
+    const of = `${snapshotName(digest, path)} ${configYaml}`;
     // Parse only when the content has changed: YAML parsing blocks the event loop for about 1 ms per kilobyte.
     if (this.#parsed?.of !== of) {
       this.#parsed = { of, bootstrap: parseBootstrap(new TextDecoder().decode(bytes), path, configYaml) };
@@ -392,16 +313,14 @@ export class EnvoyPreflight implements Preflight {
 
   /** Returns the sockets of a bootstrap. Envoy runs only if epochd's own parser is not enough. */
   async #findSockets(
-    parsed: Bootstrap,
+    { parsed, flags, signal }: Candidate,
     checked: CheckedFiles,
-    planKey: string,
-    filesFingerprint: string,
-    signal: AbortSignal,
+    files: string,
   ): Promise<KnownSockets | Refusal> {
-    if (this.#printed?.of === planKey) return this.#printed.sockets;
+    const of = [checked.bootstrapPath, checked.binary, serializeEnvoyFlags(flags)].join("\n");
+    if (this.#printed?.of === of) return this.#printed.sockets;
     const { checks } = this.options;
-    const flags = this.options.flags();
-    const validate = async () => (await checks.validate(checked, flags, filesFingerprint, signal)).refusal;
+    const validate = async () => (await checks.validate(checked, flags, files, signal)).refusal;
     if (parsed.kind === "unparsed" || parsed.admin === "unknown") {
       const invalid = await validate();
       if (invalid !== undefined) return invalid;
@@ -421,24 +340,23 @@ export class EnvoyPreflight implements Preflight {
       admin: found.admin,
       derivedText: isDerived ? removeAdminSocketOptions(text) : undefined,
     };
-    this.#printed = { of: planKey, sockets };
+    this.#printed = { of, sockets };
     return sockets;
   }
 
-  #planSockets({ admin: configured, listeners }: KnownSockets): Pick<Plan, "admin" | "sockets"> {
+  #describeSockets({ admin: configured, listeners, ...content }: KnownSockets): Pick<Plan, "admin"> & Partial<Plan> {
     const admin = configured === "none"
       ? { kind: "unix", path: this.options.addedAdminPath, mode: 0o600, options: [] } as const
       : configured;
     return {
       admin: admin.kind === "tcp" ? toConnectableAddress(admin.host, admin.port) : { kind: "unix", path: admin.path },
       sockets: { admin, listeners },
+      hasDynamicListeners: content.hasDynamicListeners || undefined,
+      buffersTelemetry: content.hasDynamicListeners || content.hasTelemetry || undefined,
+      canStopAccepting: content.canStopAccepting || undefined,
+      adminLayer: content.adminLayer,
     };
   }
-}
-
-/** Whether a substitute applies to a configured file with this digest. */
-function isSubstituted(configuredDigest: string | undefined, insteadOf: string | undefined): boolean {
-  return insteadOf === undefined || insteadOf === configuredDigest;
 }
 
 /** Returns a string that stays equal while the same version of an xDS file has the same error. */
@@ -457,8 +375,4 @@ function addSyntaxErrorPosition(reason: Refusal, path: string, problem: string):
     ? ""
     : "; Envoy reads a file as JSON unless its name ends in .yaml, .yml, .pb or .pb_text";
   return refusal(reason.name, `read ${path}: ${reason.detail}${own}${hint}`);
-}
-
-function toRefusedOutcome(reason: Refusal): PreflightOutcome {
-  return { kind: "refused", refusal: reason };
 }

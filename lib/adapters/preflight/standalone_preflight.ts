@@ -8,8 +8,12 @@ import { getAddedAdminPath } from "../bootstrap/admin_address.ts";
 import { EnvoyChecks } from "./checks.ts";
 import { EnvoyPreflight, type EnvoyPreflightOptions } from "./preflight.ts";
 import { Snapshots } from "../bootstrap/snapshots.ts";
+import { BinaryFinder } from "../rollback/binary_finder.ts";
+import { buildEpochFlags } from "../bootstrap/argv.ts";
+import { observedInputs } from "../../core/desired/plans.ts";
+import { toContent } from "../files/file_watch.ts";
 
-export interface StandalonePreflightOptions extends Pick<EnvoyPreflightOptions, "executable" | "checkBindable"> {
+export interface StandalonePreflightOptions extends Pick<EnvoyPreflightOptions, "checkBindable"> {
   /** The number of workers to use if the configuration does not set one. */
   readonly defaultConcurrency: number;
   /** The hot restart version that the binary must have. */
@@ -22,7 +26,7 @@ export interface StandalonePreflightOptions extends Pick<EnvoyPreflightOptions, 
  */
 export async function runStandalonePreflight(
   config: ServiceConfig,
-  { defaultConcurrency, hotRestartVersion, executable, checkBindable }: StandalonePreflightOptions,
+  { defaultConcurrency, hotRestartVersion, checkBindable }: StandalonePreflightOptions,
 ): Promise<PreflightOutcome> {
   let directory: string;
   try {
@@ -32,23 +36,20 @@ export async function runStandalonePreflight(
     return { kind: "refused", refusal: refusal("snapshot_failed", detail) };
   }
   try {
+    const snapshots = new Snapshots(directory);
+    const finder = new BinaryFinder({ digests: new BinaryDigests(), getEnvoyPath: () => config.envoyPath });
+    const [bootstrap, binary] = [await snapshots.readFile(config.envoyConfig), await finder.inspect(config.envoyPath)];
+    const plan = observedInputs({ bootstrap: toContent(bootstrap), binary: toContent(binary) }, config);
     const outcome = await new EnvoyPreflight({
-      envoyPath: config.envoyPath,
-      executable,
-      bootstrapPath: config.envoyConfig,
-      flags: () => ({
-        baseId: config.baseId,
-        concurrency: config.concurrency ?? defaultConcurrency,
-        drainTimeMs: config.drainTimeMs,
-        parentShutdownTimeMs: config.parentShutdownTimeMs,
-        userArgs: config.envoyArgs,
-      }),
+      getPaths: () => config,
+      getFlags: (plan) =>
+        buildEpochFlags(plan, { baseId: config.baseId, concurrency: config.concurrency ?? defaultConcurrency }),
       addedAdminPath: getAddedAdminPath(config.stateDir, config.baseId),
-      binaries: new BinaryDigests(),
-      snapshots: new Snapshots(directory),
+      finder,
+      snapshots,
       checks: new EnvoyChecks(),
       checkBindable,
-    }).run({ depth: "full", provenKeys: [], joining: false, hotRestartVersion }, new AbortController().signal);
+    }).run({ plan, depth: "full", hotRestartVersion }, new AbortController().signal);
     if (outcome.kind === "passed") return outcome;
     const { name, detail } = outcome.refusal;
     return { ...outcome, refusal: refusal(name, detail.replaceAll(directory, "the snapshot directory")) };

@@ -12,7 +12,6 @@ import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { ChildProcess, Processes, SpawnRequest, SpawnResult } from "../../runtime/service/ports.ts";
 import { ELF_HEADER_BYTES, findElfHeaderProblem, minimumElfSize, NOT_ELF_MESSAGE } from "../files/elf.ts";
 import { raiseOomScore, resetOomScore } from "../system/oom_score.ts";
-import { OpenBinaries } from "./open_binaries.ts";
 import { buildEpochArgs, buildEpochEnv, type EpochFlags } from "../bootstrap/argv.ts";
 import { buildPrivateAdminArgs, writeAdminAddressFile } from "../bootstrap/admin_address.ts";
 import { getPrivateAdmin } from "../relay/epoch_directories.ts";
@@ -23,10 +22,8 @@ import { signalName } from "../system/signals.ts";
 
 export interface EnvoyProcessesOptions {
   readonly getFlags: (plan: Plan) => EpochFlags;
-  /** Returns whether the file's stat still matches the binary with this digest. */
-  readonly hasDigest: (path: string, digest: string) => boolean;
-  /** Where a copy of the last good binary may be (`LastGoodBinary`). */
-  readonly copyPath?: string;
+  /** Returns a path that still has the plan's binary (`BinaryFinder.findUnchanged`). */
+  readonly findBinary: (plan: Plan) => string | undefined;
   /** Recreates the bootstrap snapshot before a spawn, in case it was deleted after the preflight. */
   readonly restoreBootstrap?: (bootstrapPath: string) => void;
   /** Extra environment variables for Envoy. */
@@ -36,20 +33,15 @@ export interface EnvoyProcessesOptions {
   readonly relays: Pick<Relays, "startEnvoy">;
 }
 
-/** Spawns the Envoy processes of one service and keeps their binaries open for rollback. */
+/** Spawns the Envoy processes of one service. */
 export class EnvoyProcesses implements Processes {
-  readonly #openBinaries: OpenBinaries;
   readonly #runningPids = new Set<number>();
-  /** The serving binary and the one before it, which `epochd rollback` needs even after the probation. */
-  #servedDigests: readonly string[] = [];
 
-  constructor(private readonly options: EnvoyProcessesOptions) {
-    this.#openBinaries = new OpenBinaries(options.hasDigest);
-  }
+  constructor(private readonly options: EnvoyProcessesOptions) {}
 
   spawn(request: SpawnRequest): SpawnResult {
     const { epoch, plan } = request;
-    const path = this.#resolveExecutable(request);
+    const path = this.options.findBinary(plan);
     if (path === undefined) {
       const detail = `${plan.binaryPath} is no longer the binary that was checked, and there is no copy of that`;
       return { kind: "failed", refusal: refusal("binary_missing", detail) };
@@ -100,33 +92,6 @@ export class EnvoyProcesses implements Processes {
 
   markServing(pid: number): void {
     resetOomScore(pid);
-  }
-
-  keepBinary(
-    { digest, path, pid }: { readonly digest: string; readonly path: string; readonly pid: number },
-    keepDigests: readonly string[],
-  ): string | undefined {
-    if (digest !== this.#servedDigests[0]) this.#servedDigests = [digest, ...this.#servedDigests.slice(0, 1)];
-    this.#openBinaries.closeAllExcept([...keepDigests, ...this.#servedDigests]);
-    return this.#openBinaries.keepOpen(digest, this.findKeptBinary(digest) ?? path, pid);
-  }
-
-  /** Returns a path that runs the binary with this digest without its original file, if it was kept. */
-  findKeptBinary(digest: string): string | undefined {
-    const { copyPath, hasDigest } = this.options;
-    const isCopied = copyPath !== undefined && hasDigest(copyPath, digest);
-    return this.#openBinaries.findExecutablePath(digest) ?? (isCopied ? copyPath : undefined);
-  }
-
-  /**
-   * Returns the path of the validated Envoy binary to execute. If the file has since been replaced or deleted, falls
-   * back to a descriptor that was kept open, or to /proc/PID/exe of a running Envoy (verified on 1.38 to 1.40).
-   */
-  #resolveExecutable({ plan, sameBinaryAsPid }: SpawnRequest): string | undefined {
-    if (this.options.hasDigest(plan.binaryPath, plan.binaryDigest)) return plan.binaryPath;
-    const kept = this.findKeptBinary(plan.binaryDigest);
-    if (kept !== undefined) return kept;
-    return sameBinaryAsPid === undefined ? undefined : `/proc/${sameBinaryAsPid}/exe`;
   }
 }
 
@@ -210,9 +175,6 @@ export function checkBinaryHeader(path: string): Refusal | undefined {
 export function execErrorToRefusal(path: string, error: unknown): Refusal {
   const errno = getErrno(error);
   const detail = describeError(error);
-  if (errno === 2 && path.startsWith("/proc/")) {
-    return refusal("spawn_failed", `cannot run ${path}: the process that was running this binary has exited`);
-  }
   if (errno === 2) {
     // If the file exists, ENOENT means that its ELF interpreter is missing.
     return existsSync(path)

@@ -1,5 +1,4 @@
 import { join } from "node:path";
-import * as z from "zod/mini";
 import { readText } from "../../base/content.ts";
 import { describeError } from "../../base/errors.ts";
 import { replaceFile } from "../../base/sync_directory.ts";
@@ -7,7 +6,7 @@ import { TaskQueue } from "../../base/task_queue.ts";
 import type { Journal, JournalStore } from "../../runtime/journal/journal.ts";
 import { FileLock } from "../files/flock.ts";
 import { randomBytes } from "node:crypto";
-import { isDeepStrictEqual } from "node:util";
+import * as z from "zod/mini";
 
 const MAX_FILE_BYTES = 33_554_432;
 const LOCK_TIMEOUT_MS = 2_000;
@@ -19,10 +18,22 @@ const RESERVE_STEP_BYTES = 32_768;
 function isJournal(value: unknown): value is Journal {
   const [text, count, fields] = [z.string(), z.int(), z.record(z.string(), z.unknown())];
   const refusal = z.object({ name: text, detail: text });
-  const file = z.object({ path: text, digest: text, refusal });
+  const override: z.ZodMiniType = z.lazy(() =>
+    z.union([
+      z.object({ kind: z.literal("rollback"), accepted: text, use: text, refusal }),
+      z.object({ kind: z.literal("push"), accepted: text, use: text, previous: z.optional(override) }),
+    ])
+  );
+  const input = z.optional(
+    z.object({ lastGood: z.optional(text), path: z.optional(text), override: z.optional(override) }),
+  );
+  const flags = text.check(z.refine(isEncodedFlags));
+  const flagsInput = z.object({
+    lastGood: z.optional(flags),
+    override: z.optional(z.object({ kind: z.literal("rollback"), accepted: flags, use: flags, refusal })),
+  });
   const entry = (kind: string, shape: z.core.$ZodShape) =>
     z.object({ kind: z.literal(kind), id: count, at: z.iso.datetime(), ...shape });
-  const binary = z.object({ rolledBack: file, lastGood: z.object({ digest: text, path: text }), starts: count });
   return z.object({
     entries: z.array(z.discriminatedUnion("kind", [
       entry("handoff", { service: text, source: text, outcome: text }),
@@ -34,7 +45,6 @@ function isJournal(value: unknown): value is Journal {
         who: text,
         why: text,
         rolledBack: z.optional(z.array(text)),
-        document: fields,
         written: z.object({
           services: z.record(text, fields),
           api: fields,
@@ -42,21 +52,33 @@ function isJournal(value: unknown): value is Journal {
           upgrade: fields,
           log: fields,
         }),
-        services: z.record(text, z.object({ snapshot: text, binary: z.object({ sha256: text, path: text }) })),
+        services: z.record(text, z.object({ bootstrap: text, flags, binary: z.object({ sha256: text, path: text }) })),
       }),
     ])),
-    lastGood: z.optional(z.object({
-      snapshot: z.optional(text),
-      rolledBack: z.object({ bootstrap: z.optional(file) }),
-      starts: count,
-      binaries: z.optional(z.record(text, binary)),
+    plans: z.optional(z.object({
+      bootstrap: input,
+      slots: z.optional(
+        z.record(
+          text,
+          z.object({ binary: input, flags: z.optional(flagsInput), servedFrom: z.optional(z.record(text, text)) }),
+        ),
+      ),
+      starts: z.optional(count),
     })),
-    configFile: z.optional(z.object({ digest: text, replacement: z.optional(fields) })),
   }).safeParse(value).success;
 }
 
+function isEncodedFlags(text: string): boolean {
+  const flags = z.object({ envoyArgs: z.array(z.string()), drainTimeMs: z.number(), parentShutdownTimeMs: z.number() });
+  try {
+    return flags.safeParse(JSON.parse(text)).success;
+  } catch {
+    return false;
+  }
+}
+
 /**
- * Stores the journal in `journal.json`, and replaces that atomically under `journal.lock`. It reads the file every time,
+ * Stores the journal in `journal.v2.json`, and replaces that atomically under `journal.lock`. It reads the file every time,
  * because other supervisors write it too. Use one instance for each directory, or they wait for each other's lock.
  *
  * A rollback must be recorded on a full disk too. `journal.reserve` occupies the space for that, and then becomes the
@@ -76,7 +98,7 @@ export class JournalFile implements JournalStore {
 
   /** @param onProblem Called when the file cannot be read or written, but not again for the same problem. */
   constructor(stateDir: string, private readonly onProblem: (problem: string) => void = () => {}) {
-    this.#path = join(stateDir, "journal.json");
+    this.#path = join(stateDir, "journal.v2.json");
     this.#reservePath = join(stateDir, "journal.reserve");
     this.#lock = new FileLock(join(stateDir, "journal.lock"));
   }
@@ -92,10 +114,7 @@ export class JournalFile implements JournalStore {
       try {
         const before = await this.#read();
         const journal = change(before);
-        this.#mayUseReserve ||= !isDeepStrictEqual([before.lastGood, before.configFile], [
-          journal.lastGood,
-          journal.configFile,
-        ]);
+        this.#mayUseReserve ||= JSON.stringify(before.plans) !== JSON.stringify(journal.plans);
         await this.#write(journal);
       } finally {
         this.#lock.release();

@@ -184,7 +184,7 @@ export const operations: readonly Operation[] = [
     id: "rollback",
     method: "POST",
     path: "/v1/rollback",
-    summary: "Undo the last change of the settings, a bootstrap or a binary, or restore the revision `to`",
+    summary: "Undo the last change of a bootstrap, a binary or Envoy's flags, or restore the revision `to`",
     role: "admin",
     query: {
       to: {
@@ -200,10 +200,6 @@ export const operations: readonly Operation[] = [
       wait,
       force,
       cold: booleanParameter("use a cold restart instead of a hot restart; connections are closed", "false"),
-      persist: {
-        ...persist,
-        description: "write the settings to epochd.yaml; `default` does if api.persist is on and epochd wrote it last",
-      },
       reason,
     },
     headers: ["if-match"],

@@ -26,8 +26,9 @@ import type { UpgradeStatus } from "../../runtime/upgrade/upgrade_status.ts";
 import type { History, UpgradeResponse } from "../client/client.ts";
 import type { WaitStage } from "../routes/outcome.ts";
 import type { SchemaName } from "./operations.ts";
-import type { ServiceDifference } from "../../runtime/rollback/differences.ts";
 import type { PastHandoff, PastRevision } from "../../runtime/journal/history.ts";
+import type { ServiceDifference } from "../../runtime/rollback/revision.ts";
+import { SYNC_STATES, type SyncStatus } from "../../core/desired/sync.ts";
 
 /** A supervisor event as it appears in the API's event stream, with its log level and message. */
 type StreamedEvent = RecordedFact & { readonly level: string; readonly message: string };
@@ -59,9 +60,8 @@ const waiting = z.looseObject(
   {
     sources: z.array(z.string()),
     forMs: ms,
-    reason: z.enum(["handoff", "predecessor_drains", "admin_silent", "jitter", "gate"]).optional()
+    reason: z.enum(["handoff", "predecessor_drains", "admin_silent", "jitter"]).optional()
       .describe("what the restart is waiting for; absent if no epoch is serving yet"),
-    why: z.string().optional().describe("why the bootstrap is not approved"),
     startsInMs: ms.optional().describe("maximum time until the handoff starts"),
     handoff: count.optional().describe("the handoff in progress that must finish first"),
     epoch: count.optional().describe("the draining epoch that must exit first"),
@@ -124,6 +124,9 @@ const service = z.looseObject(
     refusals: count.describe("number of handoffs refused before an Envoy was started"),
     isDebouncing: z.boolean().optional().describe("whether a changed file is about to be applied"),
     waiting: waiting.optional(),
+    sync: z.looseObject({ state: z.enum(SYNC_STATES), why: z.string().optional() } satisfies Shape<SyncStatus>)
+      .optional()
+      .describe("whether what should run does; absent while another supervisor decides that, as on standby"),
     refused: z.array(z.looseObject({
       refusal,
       bootstrapDigest: z.string().optional(),
@@ -131,8 +134,11 @@ const service = z.looseObject(
       mark: z.string().optional().describe(
         "identifies the fleet gate's approval of this bootstrap, if the approval had a mark",
       ),
-      isAtStart: z.literal(true).optional().describe("the last good bootstrap was started instead"),
-      rolledBackFile: z.string().optional().describe("the file that differs from what runs, after a rollback"),
+      isAtStart: z.literal(true).optional().describe("another plan was started instead"),
+      rolledBackFile: z.string().optional().describe(
+        "the file or the settings that differ from what runs, after a rollback",
+      ),
+      retryInMs: ms.optional().describe("time until the next attempt"),
       agoMs: ms.optional(),
     })),
     watch: z.array(z.looseObject({ subject: z.string(), mode: z.string(), content: z.string() })),
@@ -148,7 +154,6 @@ const config = z.looseObject(
     path: z.string().optional(),
     differences: z.array(z.looseObject({ field: z.string(), running: value.optional(), file: value.optional() }))
       .optional().describe("fields that differ between the running configuration and the file"),
-    isRolledBack: z.boolean().optional().describe("whether the content of the file was rolled back"),
     refused: z.looseObject({ name: z.string(), detail: z.string(), wallMs: ms }).optional()
       .describe("why the current content of the file was refused"),
   } satisfies Shape<ConfigSummary>,
@@ -342,7 +347,8 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
     {
       service: z.string(),
       directory: z.string(),
-      installed: z.string().describe("envoy_path, which runs if there is no `current` link"),
+      installed: z.string().describe("the value of envoy_path"),
+      isOverridden: z.boolean().describe("whether a push or a rollback puts another binary in place of that file"),
       probation: z.looseObject({ to: z.string().optional(), live: z.boolean() }).optional(),
       binaries: z.array(z.looseObject(
         {
@@ -351,7 +357,6 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
           sizeBytes: count,
           atMs: ms,
           current: z.boolean(),
-          previous: z.boolean(),
           running: z.boolean(),
           signed: z.boolean(),
         } satisfies Shape<StoredBinary>,
@@ -360,8 +365,9 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
   ),
   RolledBack: change.extend({
     revision: count.optional().describe("the restored revision; absent if `to` names a binary"),
-    kept: z.array(z.string()).optional()
-      .describe("the static settings and `api.client_roles`, if they differ in the revision and were not restored"),
+    cancelled: z.array(z.string()).describe(
+      "the services that keep their epoch, because the change had not served yet",
+    ),
     differences: z.record(z.string(), difference).describe("the services that get a new epoch"),
   }),
   Service: serviceSchema,

@@ -31,27 +31,29 @@ function renderServiceCard(name, service) {
   const head = createElement("div", "head");
   head.append(createElement("h2", "", name), createElement("span", "badge " + (service.ready ? "good" : "bad"), service.ready ? "ready" : "not ready"),
     createElement("span", "soft", service.phase.replaceAll("_", " ") + (service.step ? " (" + service.step.replaceAll("_", " ") + ")" : "")));
+  const sync = service.sync?.state ?? "synced";
+  if (sync !== "synced") head.append(createElement("span", "badge " + (sync === "failing" ? "bad" : "warn"), sync.replace("_", " ")));
   if (service.waiting) head.append(createElement("span", "badge warn", "hot restart (" + service.waiting.sources.join(", ") + ") is queued" + describeWaiting(service.waiting)));
   section.append(head);
   if (service.note) section.append(createElement("p", "notice " + (service.ready ? "warn" : "bad"), service.note));
+  if (sync === "pending" || sync === "failing") section.append(createElement("p", "notice " + (sync === "failing" ? "bad" : "warn"), service.sync.why));
   if (service.hasUdpListeners) section.append(createElement("p", "soft", "UDP listeners: only one epoch can drain, and it runs until its deadline"));
   for (const { refusal, rolledBackFile } of service.refused.filter(({ rolledBackFile }) => rolledBackFile)) {
     section.append(createElement("p", "notice warn", rolledBackFile + " differs from what runs, because it was rolled back: " + refusal.detail));
   }
-  for (const { refusal, agoMs } of service.refused.filter(({ rolledBackFile, isCurrent }) => !rolledBackFile && isCurrent !== false)) {
+  for (const { refusal, agoMs } of service.refused.filter(({ rolledBackFile }) => !rolledBackFile)) {
     section.append(createElement("p", "notice warn", "Refused " + formatDuration(agoMs) + " ago (" + refusal.name + "): " + refusal.detail));
   }
   section.append(renderFigures(name, service), renderTimeline(name));
   return section;
 }
 
-function describeWaiting({ reason, startsInMs, handoff, epoch, refusal, why: gateMessage }) {
+function describeWaiting({ reason, startsInMs, handoff, epoch, refusal }) {
   const why = {
     handoff: handoff === undefined ? "a handoff is in progress" : "handoff " + handoff + " is in progress",
     predecessor_drains: "no more epochs can drain while " + (epoch === undefined ? "the oldest" : "epoch " + epoch) + " is draining",
     admin_silent: "the admin of the serving epoch does not respond",
     jitter: "waiting for the jitter delay",
-    gate: "waiting for the fleet gate" + (gateMessage === undefined ? "" : ": " + gateMessage),
   }[reason] || "no epoch is serving yet";
   return ": " + why + (startsInMs === undefined ? "" : ", starts in about " + formatDuration(startsInMs)) +
     (refusal === undefined ? "" : ", and will be refused (" + refusal.name + "): " + refusal.detail);

@@ -1,5 +1,9 @@
-import type { ChangeDone, ChangeOutcome, ConfigRefusal } from "../../config/rules/change.ts";
-import { buildRefusedChangeOutcome } from "../../config/rules/change.ts";
+import {
+  buildRefusedChangeOutcome,
+  type ChangeDone,
+  type ChangeOutcome,
+  type ConfigRefusal,
+} from "../../config/rules/change.ts";
 import { getValueAtPath } from "../../config/file/edits.ts";
 import { isSameValue } from "../../config/rules/lifecycle.ts";
 import type { Sections } from "../../config/load.ts";
@@ -170,7 +174,7 @@ async function waitForRestartsAndRespond(
     } s`;
     return problemResponse({ status: 504, name: "wait_timeout", detail, service: late[0] });
   }
-  if (isRollback) await context.rollback.whenFinished();
+  if (isRollback) await context.flushJournal();
   const services = { ...body.services } as Record<string, unknown>;
   for (const [name, outcome] of outcomes) {
     const { kind, ...values } = outcome!;

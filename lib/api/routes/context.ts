@@ -39,6 +39,8 @@ export interface ApiContext {
   readonly binaries: Binaries;
   readonly revisions: RevisionHistory;
   readonly rollback: Rollback;
+  /** Resolves once what has happened so far is in the journals. */
+  readonly flushJournal: () => Promise<void>;
   /** Absent if this supervisor cannot be upgraded. */
   readonly upgrade?: UpgradeControl;
   readonly limits: RouteLimits;

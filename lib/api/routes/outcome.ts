@@ -64,6 +64,8 @@ export function createRestartOutcomeMatcher(
       case "trigger_dropped":
       case "handoff_failed":
         return { kind: "refused", refusal: fact.refusal };
+      case "request_fulfilled":
+        return { kind: "live", from: fact.epoch, to: fact.epoch, tookMs: 0 };
       case "handoff_live":
         tookMs = fact.tookMs;
         from = fact.from;

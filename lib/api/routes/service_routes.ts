@@ -10,7 +10,7 @@ import { addEtagOrRespondNotModified, badRequest } from "../operations/parameter
 import { problemResponse, refusalResponse } from "../../http/problem_json.ts";
 import { createOutcomeWaiter, getWaitTimeoutMs } from "./wait.ts";
 import { digestJson } from "../../runtime/configuration/config_summary.ts";
-import type { PreflightOptions } from "../../runtime/configuration/running_services.ts";
+import type { RequestOptions } from "../../core/model/desired.ts";
 
 /** Returns the handlers for status, epochs, restarts, drains, events and health checks, keyed by operation id. */
 export function serviceHandlers(context: ApiContext): Readonly<Record<string, RouteHandler>> {
@@ -104,20 +104,13 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
     const detail = "Idempotency-Key was already used for a different request: use a new key";
     return problemResponse({ status: 422, name: "idempotency_key_reused", detail, service, request: before.request });
   }
-  if (force && !takeover && before === undefined && Object.hasOwn(control.status().services, service)) {
-    const options = { source: "reload", who: identity.who, force, exceptService: service } as const;
-    const outcome = await context.configuration.reapplyRolledBackFile(options);
-    if (outcome?.kind === "refused") {
-      return problemResponse({ status: 409, name: outcome.refusal.name, detail: outcome.refusal.detail });
-    }
-  }
   const newest = control.getRecentFacts().at(-1)?.seq ?? 0;
   const oldest = control.getRecentFacts()[0]?.seq ?? 0;
   // Subscribe before triggering the restart, or the restart's first events would be missed.
   const waiting = createOutcomeWaiter(control, clientDisconnected, before?.afterSeq ?? newest);
   try {
     const request = before?.request ??
-      control.trigger(service, "api", { force, cold, ...(takeover && { takeover }) })
+      control.restart(service, { force, cold, ...(takeover && { takeover }) })
         ?.request;
     if (request === undefined) return unknownServiceResponse(service, Object.keys(control.status().services));
     context.telemetry.recordRequester(request, identity.who, query.reason || undefined, identity.peer);
@@ -147,7 +140,7 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
 async function dryRunRestartResponse(
   { control, configuration, telemetry }: ApiContext,
   service: string,
-  options: PreflightOptions,
+  options: RequestOptions,
 ): Promise<Response> {
   const { services } = control.status();
   if (!Object.hasOwn(services, service)) return unknownServiceResponse(service, Object.keys(services));

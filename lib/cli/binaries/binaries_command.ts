@@ -23,7 +23,7 @@ export async function listBinariesCommand(options: BinariesOptions, terminal: Te
     terminal.out(`${JSON.stringify(response.value)}\n`);
     return exitCode.ok;
   }
-  const { binaries, probation, installed } = response.value;
+  const { binaries, probation, installed, isOverridden } = response.value;
   const rows = binaries.map((binary) => [
     binary.digest.slice(0, 16),
     binary.version ?? "unknown",
@@ -35,19 +35,17 @@ export async function listBinariesCommand(options: BinariesOptions, terminal: Te
   for (const line of formatTable([["DIGEST", "VERSION", "MB", "ADDED (UTC)", "SIGNED", ""], ...rows])) {
     terminal.out(`${line.trimEnd()}\n`);
   }
-  const current = binaries.some((binary) => binary.current);
-  terminal.out(`installed: ${installed}${current ? "" : ", which no pushed binary overrides"}\n`);
+  terminal.out(`installed: ${installed}${isOverridden ? ", overridden by the current binary" : ""}\n`);
   return exitCode.ok;
 }
 
 function getBinaryStatusLabels(
-  { digest, running, current, previous }: StoredBinary,
+  { digest, running, current }: StoredBinary,
   digestOnProbation: string | undefined,
 ): readonly string[] {
   return [
     ...(running ? ["running"] : []),
     ...(current ? ["current"] : []),
-    ...(previous ? ["previous"] : []),
     ...(digest === digestOnProbation ? ["on probation"] : []),
   ];
 }

@@ -1,8 +1,7 @@
 import { type Command, InvalidArgumentError } from "commander";
 import type { RollbackResponse } from "../../api/client/client.ts";
-import { sanitiseLine, shortDigest } from "../../observe/format.ts";
-import type { ServiceDifference } from "../../runtime/rollback/differences.ts";
-import { formatBinary } from "../../runtime/rollback/revision.ts";
+import { sanitiseLine } from "../../observe/format.ts";
+import { formatDifference, type ServiceDifference } from "../../runtime/rollback/revision.ts";
 import { TARGET_EXPECTED, TARGET_PATTERN } from "../../runtime/rollback/target.ts";
 import { addConfigChangeOptions, type ChangeFlags, toChangeRequest } from "../change_options.ts";
 import { exitCode } from "../exit_code.ts";
@@ -21,9 +20,7 @@ interface RollbackFlags extends ChangeFlags {
 export function defineRollbackCommand(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   command.option("--to <ID>", `what to restore: ${TARGET_EXPECTED} (default: undo the last change)`, parseTarget)
     .option("--service <NAME>", "roll back only this service")
-    .option("--cold", "drain and restart instead of hot restarting, which closes all connections")
-    .option("--persist", "write the settings to epochd.yaml (default: if api.persist is on and epochd wrote it last)")
-    .option("--no-persist", "do not write the settings to epochd.yaml");
+    .option("--cold", "drain and restart instead of hot restarting, which closes all connections");
   addConfigChangeOptions(command, false).addOption(apiSocketOption()).addHelpText("after", examples)
     .action(async (flags: RollbackFlags) => {
       const { to, service, cold = false, json = false } = flags;
@@ -42,31 +39,23 @@ function parseTarget(value: string): string {
 }
 
 function formatRollback(result: RollbackResponse, { to, wait, cold }: RollbackFlags, paint: Paint): string {
-  const { dryRun, verdict, revision, changes, differences, persisted, kept = [] } = result;
+  const { dryRun, verdict, revision, differences, cancelled } = result;
   const target = revision === undefined ? `binary ${to}` : `revision ${revision}`;
   if (verdict === "unchanged") return `${paint("green", "nothing to do")}: ${target} is already running`;
   const isDone = wait !== false || verdict === "dynamic";
   const head = dryRun
     ? `${paint("yellow", "would roll back")} to ${target}, nothing was changed`
-    : `${paint("green", isDone ? "rolled back" : "rolling back")} to ${target}${
-      persisted || changes.length === 0 ? "" : ", not saved to epochd.yaml"
-    }`;
+    : `${paint("green", isDone ? "rolled back" : "rolling back")} to ${target}`;
   const entries = Object.entries(differences);
   return [
     head,
-    ...entries.flatMap(([service, difference]) => formatDifference(difference).map((text) => `  ${service}: ${text}`)),
+    ...entries.flatMap(([service, difference]) =>
+      formatDifference(difference, "->").map((text) => sanitiseLine(`  ${service}: ${text}`))
+    ),
     ...formatChangeLines(result, cold),
-    ...kept.map((field) => `  ${field} ${paint("yellow", "keeps its current value")}, which differs from ${target}`),
+    ...cancelled.map((service) => `  ${service} keeps its epoch: the change had not served yet`),
     ...entries.flatMap(([service, { bootstrap }]) => formatDiff(service, bootstrap, paint)),
   ].join("\n");
-}
-
-function formatDifference({ bootstrap, binary, slot }: ServiceDifference): readonly string[] {
-  return [
-    bootstrap && `bootstrap ${shortDigest(bootstrap.from)} -> ${shortDigest(bootstrap.to)}`,
-    binary && sanitiseLine(`binary ${formatBinary(binary.from)} -> ${formatBinary(binary.to)}`),
-    slot && `slot ${slot.from ?? "none"} -> ${slot.to ?? "none"}`,
-  ].filter((text) => text !== undefined);
 }
 
 function formatDiff(service: string, bootstrap: ServiceDifference["bootstrap"], paint: Paint): readonly string[] {
@@ -85,5 +74,6 @@ Examples:
   epochd rollback --to 12             restore the entry with ID 12 in \`epochd history\`
   epochd rollback --to 3f9c0a1b2c3d   switch to a binary listed by \`epochd binaries\`
 
-The bootstrap file is never written. epochd applies it again when it changes, or when you run \`epochd restart --force\`.
+It restores the bootstrap, the binary and Envoy's flags, and writes no file. What was rolled back is applied again when
+it changes, or when you run \`epochd restart --force\`.
 Exit codes: 0 success, 1 refused or no supervisor, 2 usage error.`;

@@ -1,6 +1,7 @@
-import { currentRefusals, isHealthyStandby } from "../../core/status/status.ts";
+import { isHealthyStandby } from "../../core/status/status.ts";
 import { sanitiseLine } from "../../observe/format.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
+import type { SyncStatus } from "../../core/desired/sync.ts";
 
 export interface MonitoringCheck {
   readonly code: 0 | 1 | 2;
@@ -16,18 +17,19 @@ export function toMonitoringCheck({ services, config, stopping }: SupervisorStat
   ).map((
     [name, { phase, note }],
   ) => `${name} is not ready (${phase}${note === undefined ? "" : `: ${note}`})`);
+  const describeSync = (...states: readonly SyncStatus["state"][]) =>
+    all.flatMap(([name, { sync }]) => sync && states.includes(sync.state) ? `${name}: ${sync.why}` : []);
+  critical.push(...describeSync("failing"));
   if (all.length === 0) critical.push("no service is running");
   const warning = all.flatMap(([name, service]) => [
     ...((service.ready || service.step === "unknown") && service.note !== undefined
       ? [`${name}: ${service.note}`]
       : []),
-    ...currentRefusals(service).map(({ refusal, rolledBackFile }) =>
-      rolledBackFile === undefined
-        ? `${name} refused ${refusal.name}: ${refusal.detail}`
-        : `${rolledBackFile} differs from what runs: it was rolled back`
-    ),
+    // A standby has no sync status, but its takeover may have failed.
+    ...(service.sync ? [] : service.refused).filter(({ rolledBackFile }) => !rolledBackFile)
+      .map(({ refusal }) => `${name}: refused ${refusal.name}: ${refusal.detail}`),
   ]);
-  if (config?.isRolledBack) warning.push(`${config.path} differs from what runs: it was rolled back`);
+  warning.push(...describeSync("pending", "refused", "rolled_back"));
   if (config?.refused !== undefined) {
     const { path = "epochd.yaml", refused } = config;
     warning.push(`${path} was not applied (${refused.name}): ${refused.detail}`);

@@ -16,12 +16,12 @@ export async function warnOfRolledBackFiles(
   }
 }
 
-/** Lists the rolled-back files of all services, or of `only` these, and epochd.yaml if that was rolled back. */
+/** Lists the rolled-back files of all services, or of `only` these. */
 export function listRolledBackFiles(
-  { config, services }: SupervisorStatus,
+  { services }: SupervisorStatus,
   only?: readonly string[],
 ): readonly string[] {
   const paths = Object.entries(services).filter(([name]) => only?.includes(name) ?? true)
     .flatMap(([, { refused }]) => refused.flatMap(({ rolledBackFile }) => rolledBackFile ?? []));
-  return [...new Set([...paths, ...config?.isRolledBack ? [config.path ?? "epochd.yaml"] : []])];
+  return [...new Set(paths)];
 }

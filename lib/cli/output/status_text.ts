@@ -1,7 +1,5 @@
-import type { WatchMode } from "../../core/model/event.ts";
 import { formatSettingValue } from "../../config/fields/format_value.ts";
 import {
-  currentRefusals,
   type DrainingStatus,
   type EpochStatus,
   isHealthyStandby,
@@ -25,6 +23,8 @@ import type { SupervisorStatus } from "../../runtime/control.ts";
 import { formatTable } from "./table.ts";
 import type { Paint } from "./terminal.ts";
 import { explainQueuedRestart } from "./waiting_text.ts";
+import type { SyncStatus } from "../../core/desired/sync.ts";
+import type { WatchMode } from "../../core/model/desired.ts";
 
 /** Formats a supervisor's status for `epochd status`. `nowMs` is the current Unix time in milliseconds. */
 export function formatStatus(status: SupervisorStatus, nowMs: number, paint: Paint): string {
@@ -45,12 +45,9 @@ function formatConfigDrift(config: ConfigSummary | undefined, paint: Paint): str
     config?.differences?.map(({ field, running, file }) =>
       `  ${field} is ${formatSettingValue(running)}, but ${formatSettingValue(file)} in the file`
     ) ?? [];
-  const { path = "epochd.yaml", refused, isRolledBack } = config ?? {};
-  const remedy = isRolledBack ? `: it was rolled back; ${HOW_TO_REAPPLY}` : "";
+  const { path = "epochd.yaml", refused } = config ?? {};
   return [
-    ...(differences.length === 0
-      ? []
-      : [`${paint("yellow", `${path} differs from what runs`)}${remedy}`, ...differences]),
+    ...(differences.length === 0 ? [] : [paint("yellow", `${path} differs from what runs`), ...differences]),
     ...(refused === undefined
       ? []
       : [paint("yellow", `${path} was not applied (${refused.name})`), `  ${sanitiseLine(refused.detail)}`]),
@@ -84,7 +81,8 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
     const since = `has waited ${formatDuration(forMs)}`;
     lines.push(`  a restart triggered by ${sources.join(", ")} ${since}: ${explainQueuedRestart(service.waiting)}`);
   }
-  lines.push(...currentRefusals(service).map((refused) => `  ${formatRefusal(refused, paint)}`));
+  if (service.sync !== undefined && service.sync.state !== "synced") lines.push(`  ${formatSync(service.sync, paint)}`);
+  lines.push(...service.refused.map((refused) => `  ${formatRefusal(refused, paint)}`));
   for (const { subject, mode, content } of service.watch) {
     lines.push(
       `  watching the ${subject === "binary" ? "executable" : subject} by ${formatWatchMode(mode)}: ${
@@ -93,6 +91,12 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
     );
   }
   return lines.join("\n");
+}
+
+/** The lines for the probation and the refusals have the reasons for the other states. */
+function formatSync({ state, why = "" }: SyncStatus, paint: Paint): string {
+  const label = paint(state === "failing" ? "red" : state === "applying" ? "green" : "yellow", state.replace("_", " "));
+  return `sync: ${label}${state === "pending" ? `: ${sanitiseLine(why)}` : ""}`;
 }
 
 function formatRefusal(refused: ServiceStatus["refused"][number], paint: Paint): string {
@@ -107,8 +111,11 @@ function formatRefusal(refused: ServiceStatus["refused"][number], paint: Paint):
     ...(binaryDigest === undefined ? [] : [`executable ${shortDigest(binaryDigest)}`]),
   ];
   const what = `${refusal.name}${of.length === 0 ? "" : ` (${of.join(", ")})`}`;
-  const instead = refused.isAtStart ? "; the last good bootstrap was started instead" : "";
-  return `refused ${formatDuration(agoMs)} ago: ${paint("yellow", what)}: ${sanitiseLine(refusal.detail)}${instead}`;
+  const instead = refused.isAtStart ? "; another plan was started instead" : "";
+  const retry = refused.retryInMs === undefined ? "" : `; next attempt in ${formatDuration(refused.retryInMs)}`;
+  return `refused ${formatDuration(agoMs)} ago: ${paint("yellow", what)}: ${
+    sanitiseLine(refusal.detail)
+  }${instead}${retry}`;
 }
 
 function formatProbation(status: ProbationStatus, paint: Paint): string {

@@ -6,7 +6,7 @@
  */
 
 import { type Client, createApiClient } from "../../api/client/client.ts";
-import { currentRefusals, type ServiceStatus } from "../../core/status/status.ts";
+import type { ServiceStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/telemetry_source.ts";
 import { summarizeDrain } from "../../observe/draining_text.ts";
 import { formatDuration, sanitiseLine } from "../../observe/format.ts";
@@ -235,7 +235,7 @@ function createLineRenderer(terminal: Terminal): Renderer {
 
 function summarizeService(service: ServiceStatus, connectionCount: ConnectionCount | undefined): string {
   const { phase, step, ready, note, epochs } = service;
-  const refused = currentRefusals(service);
+  const refused = service.refused;
   const each = epochs.map((one) => {
     const count = connectionCount === undefined
       ? ""

@@ -12,7 +12,7 @@ export function explainQueuedRestart(waiting: WaitingStatus): string {
     : `${text}, and will be refused (${refusal.name}): ${sanitiseLine(refusal.detail)}`;
 }
 
-function formatQueueReason({ reason, handoff, epoch, why }: WaitingStatus): string {
+function formatQueueReason({ reason, handoff, epoch }: WaitingStatus): string {
   switch (reason) {
     case "handoff":
       return handoff === undefined ? "a handoff is in progress" : `handoff ${handoff} is in progress`;
@@ -22,8 +22,6 @@ function formatQueueReason({ reason, handoff, epoch, why }: WaitingStatus): stri
       return "the admin of the serving epoch does not respond";
     case "jitter":
       return "the random delay (--jitter) has not elapsed";
-    case "gate":
-      return `waiting for the fleet gate${why === undefined ? "" : `: ${sanitiseLine(why)}`}`;
     default:
       return "no epoch is serving yet";
   }

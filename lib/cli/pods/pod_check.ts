@@ -115,7 +115,10 @@ async function queryContainer(
 /** Decides from the status of a pod's Envoy containers whether it serves the bootstrap with this digest. */
 function classifyPod(statuses: readonly SlotStatus[], digest: string): Omit<PodResult, "pod"> {
   const active = statuses.find((status) => status.kind === "serves");
-  if (active?.bootstrap === digest) return { kind: "serving", detail: `epoch ${active.epoch}` };
+  if (active?.bootstrap === digest) {
+    if (active.whyFailing !== undefined) return { kind: "refused", detail: active.whyFailing };
+    return { kind: "serving", detail: `epoch ${active.epoch}` };
+  }
   const current = active === undefined ? "" : `still serves bootstrap ${shortDigest(active.bootstrap)}`;
   // A standby's refusal does not keep the serving container from loading the bootstrap.
   const refusals = active?.refusals ?? statuses.flatMap((status) => status.kind === "silent" ? [] : status.refusals);
@@ -123,7 +126,7 @@ function classifyPod(statuses: readonly SlotStatus[], digest: string): Omit<PodR
   if (refused !== undefined) {
     return { kind: "refused", detail: `${describeRefusal(refused)}${current && `; ${current}`}` };
   }
-  // A refusal that does not blame the content has no digest, so it may or may not concern this bootstrap.
+  // The refusal of a missing file has no digest, so it may or may not concern this bootstrap.
   const other = refusals.find(({ bootstrap }) => bootstrap === undefined);
   const hint = other === undefined ? "" : `; last refusal: ${describeRefusal(other)}`;
   if (active !== undefined) return { kind: "pending", detail: current + hint };

@@ -9,16 +9,14 @@ import type { SerializedValue } from "../fields/serialize.ts";
 import type { ChangeImpact, FieldChange, ServiceAction } from "./lifecycle.ts";
 import type { Problem } from "./problem.ts";
 
-/** What caused a configuration change. `probation` is an automatic rollback; `failed_rollback` reverts a `rollback`. */
+/** What caused a configuration change. */
 export type ConfigSource =
   | "signal"
   | "file"
   | "reload"
   | "put"
   | "patch"
-  | "rollback"
-  | "failed_rollback"
-  | "probation";
+  | "rollback";
 
 /** Why a configuration change was refused. These names are part of the API, like the core's refusal names. */
 export type ConfigRefusalName =

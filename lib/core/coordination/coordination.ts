@@ -12,11 +12,11 @@ import type { Phase, State } from "../model/state.ts";
 import { HEARTBEAT_MS, KILL_AFTER_MS, PEER_POLL_MS } from "../model/timing.ts";
 import { readyEpoch } from "../status/readiness.ts";
 import { buildRollbackFieldsForOwnerFile } from "../probation/hand_back.ts";
-import { rollbackPlan } from "../probation/rollback.ts";
 import { baselineTraffic } from "../probation/sampling.ts";
 import { lastKnownResources } from "../envoys/inventory.ts";
 import { buildRejectionRecord } from "../envoys/rejections.ts";
 import type { RejectionRecord } from "../model/xds.ts";
+import { rollbackPlan } from "../desired/plans.ts";
 
 /** Returns the epoch to publish to peers. An epoch is published only while it serves. */
 function epochToPublish(phase: Phase): Epoch | undefined {
@@ -97,7 +97,7 @@ function buildSlotEntryForOwnerFile(b: StepBuilder, epoch: Epoch): OwnerSlot | u
   const { settings: { slot }, state } = b;
   const { plan } = epoch;
   if (slot === undefined) return undefined;
-  const bootstrap = snapshotName(rollbackPlan(state) ?? plan);
+  const bootstrap = snapshotName((rollbackPlan(state) ?? plan).bootstrap, b.settings.envoyConfig);
   const { settled } = state.desiredSlot;
   const traffic = baselineTraffic(b, epoch);
   return {
@@ -112,7 +112,7 @@ function buildSlotEntryForOwnerFile(b: StepBuilder, epoch: Epoch): OwnerSlot | u
 function hasOwnerFileSlotEntryChanged(before: State, after: State): boolean {
   return before.desiredSlot.settled !== after.desiredSlot.settled ||
     before.handBack !== after.handBack ||
-    before.rolledBack !== after.rolledBack || before.probation?.step.kind !== after.probation?.step.kind;
+    before.overrides !== after.overrides || before.probation?.step.kind !== after.probation?.step.kind;
 }
 
 /** Whether the service is shutting down and waiting for a peer to take over. False during a cold restart. */

@@ -12,12 +12,12 @@ import type { PodSlot } from "../model/pod_slot.ts";
 import type { Stopping } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { buildEpochExitedFact } from "../envoys/termination.ts";
-import { dropQueuedTriggers } from "../triggers/triggers.ts";
 import { type Change, failProbationAfterCrash, probationMsAfter } from "../probation/probation.ts";
-import { adoptRolledBackBootstrap, handBackAfterFailedProbation, isCrashHandedBack } from "../probation/hand_back.ts";
+import { handBackAfterFailedProbation, isCrashHandedBack } from "../probation/hand_back.ts";
 import { trackDrainingEpoch } from "../drain/draining.ts";
 import { listPredecessors } from "../envoys/running.ts";
-import { rememberRefusal } from "../envoys/refused_content.ts";
+import { dropQueuedChange } from "../desired/queue.ts";
+import { adoptBootstrapOverride } from "../desired/start.ts";
 
 /** Records the peer's epoch as draining now that `epoch` is LIVE, and reports a takeover if that started `epoch`. */
 export function onPeerSucceeded(b: StepBuilder, goal: StartGoal, epoch: Epoch): Change | undefined {
@@ -28,7 +28,7 @@ export function onPeerSucceeded(b: StepBuilder, goal: StartGoal, epoch: Epoch): 
   if (hasDrain) trackDrainingEpoch(b, { number: peerEpoch, ...entry }, epoch);
   if (takeover === undefined) return undefined;
   const { handoff, from, traffic, handBackTo, handBack } = takeover;
-  if (handBack !== undefined) adoptRolledBackBootstrap(b, handBack.rolledBack);
+  if (handBack !== undefined) adoptBootstrapOverride(b, handBack.rolledBack, epoch.plan.bootstrap);
   const of = { handoff: handoff.id, from, to: epoch.number, requests: handoff.requests };
   b.report({
     kind: "handoff_live",
@@ -47,13 +47,13 @@ export function failTakeoverAndReturnToStandby(
   takeover: Takeover,
   reason: Refusal,
 ): void {
-  const { handoff, isPeerStopping, handBack } = takeover;
+  const { tries, isPeerStopping, handBack } = takeover;
   reportTakeoverFailed(b, takeover, reason);
   b.requestPhase({
     kind: "stand_by",
     mayStartAtMs: b.nowMs,
     refusal: reason,
-    ...((isPeerStopping || handBack !== undefined) && { misses: handoff.tries + 1 }),
+    ...((isPeerStopping || handBack !== undefined) && { misses: tries + 1 }),
   });
 }
 
@@ -69,7 +69,7 @@ function reportTakeoverFailed(b: StepBuilder, { handoff, from }: Takeover, reaso
     refusal: reason,
     tookMs,
   });
-  rememberRefusal(b, reason, undefined, 0);
+  b.set({ desiredSlot: { ...b.state.desiredSlot, failure: { refusal: reason, atMs: b.nowMs } } });
 }
 
 /**
@@ -77,7 +77,7 @@ function reportTakeoverFailed(b: StepBuilder, { handoff, from }: Takeover, reaso
  * restart.
  */
 export function stopEnvoyForOtherContainerTakeover(b: StepBuilder, epoch: Epoch, slot: PodSlot): void {
-  dropQueuedTriggers(b, refusal("superseded", "the other slot of this pod is taking over"));
+  dropQueuedChange(b, refusal("superseded", "the other slot of this pod is taking over"));
   b.report({ kind: "stopping_for_takeover", slot, epoch: epoch.number });
   const stopping: Stopping = {
     kind: "stopping",
@@ -101,8 +101,7 @@ export function stopEnvoyForOtherContainerTakeover(b: StepBuilder, epoch: Epoch,
  */
 export function standByAfterCrash(b: StepBuilder, epoch: Epoch, exit: Exit, takeover: Takeover | undefined): void {
   const isRolledBack = isCrashHandedBack(b);
-  b.set({ retry: undefined });
-  dropQueuedTriggers(b, refusal("superseded", "the other slot of this pod is taking over"));
+  dropQueuedChange(b, refusal("superseded", "the other slot of this pod is taking over"));
   b.report(buildEpochExitedFact(b, epoch, exit, "newest"), {
     kind: "serving_epoch_died",
     epoch: epoch.number,

@@ -15,6 +15,7 @@ import { MAX_STATS_FLUSH_MS, POLL_FAST_FOR_MS, POLL_FAST_MS, POLL_SLOW_MS } from
 import { type Refusal, refusal } from "../model/refusal.ts";
 import type { DrainingEpoch } from "../model/envoys.ts";
 import { inheritAdminState } from "./listener_health.ts";
+import type { Fact } from "../model/fact.ts";
 
 /** How many of the missing resources a refusal names. */
 const MAX_NAMED = 5;
@@ -28,8 +29,17 @@ export type StartupProgress =
   | { readonly kind: "not_spawned"; readonly refusal: Refusal }
   | { readonly kind: "too_late"; readonly refusal: Refusal };
 
-/** Applies an event to a starting child. Each state change is reported once, and none extends the LIVE timeout. */
-export function trackChildProgress(b: StepBuilder, seen: InitialisingChild, event: Event): StartupProgress {
+/**
+ * Applies an event to a starting child. Each state change is reported once, and none extends the LIVE timeout.
+ *
+ * @param cancellation Set if the child is to be aborted whatever its check finds.
+ */
+export function trackChildProgress(
+  b: StepBuilder,
+  seen: InitialisingChild,
+  event: Event,
+  cancellation?: Refusal,
+): StartupProgress {
   const { child, lastResponse } = seen;
   if ("attempt" in event && event.attempt !== child.attempt) return { kind: "nothing" };
   const isBeingChecked = lastResponse?.state === "LIVE";
@@ -51,6 +61,7 @@ export function trackChildProgress(b: StepBuilder, seen: InitialisingChild, even
       return isBeingChecked ? { kind: "nothing" } : onAdminResponse(b, seen, event.sentAtMs, event.response);
     case "successor_checked": {
       if (!isBeingChecked) return { kind: "nothing" };
+      if (cancellation) return { kind: "aborted", epoch: toEpoch(b, child, lastResponse), refusal: cancellation };
       const progress = onChecked(b, seen, lastResponse, event.result);
       if (progress.kind === "live" && event.adminState) inheritAdminState(b, progress.epoch, event.adminState);
       return progress;
@@ -195,13 +206,12 @@ export function spawnChild(
   parent: (Pick<DrainingEpoch, "number"> & Partial<DrainingEpoch>) | undefined,
 ): InitialisingChild {
   const terminatesParentAfterMs = number === 0 ? undefined : chooseTerminateDelayMs(b, plan);
-  const sameBinaryAsPid = parent?.process?.plan.binaryDigest === plan.binaryDigest ? parent.process.pid : undefined;
   const child = { attempt, number, plan, admin: plan.admin, spawnedAtMs: b.nowMs, terminatesParentAfterMs };
   b.setTimer("deadline", b.settings.liveTimeoutMs);
   b.setTimer("poll", livePollIntervalMs(0));
   // A hung parent would block the child. If it is draining, only its UDP sockets are worth waiting for.
   const inheritsFrom = parent?.isUnresponsive && !parent.sharesUdp ? undefined : parent?.number;
-  const request = { attempt, epoch: number, plan, parent: inheritsFrom, terminatesParentAfterMs, sameBinaryAsPid };
+  const request = { attempt, epoch: number, plan, parent: inheritsFrom, terminatesParentAfterMs };
   b.addEffects({ kind: "spawn", ...request });
   return { kind: "initialising", child, lastResponse: undefined, deadlineAtMs: undefined };
 }
@@ -213,4 +223,10 @@ export function spawnChild(
 function chooseTerminateDelayMs({ state, settings }: StepBuilder, plan: Plan): number {
   if (state.hasUdpListeners !== false) return settings.udpParentShutdownTimeMs;
   return (plan.parentShutdownTimeMs ?? settings.parentShutdownTimeMs) + MAX_STATS_FLUSH_MS;
+}
+
+/** Builds the fact for a passed preflight. */
+export function buildPreflightPassedFact(event: Extract<Event, { kind: "preflight_passed" }>, tookMs: number): Fact {
+  const { kind, cached, known, filesUnchecked, plan } = event;
+  return { kind, cached, known, filesUnchecked, tookMs, bootstrapDigest: plan.bootstrap, binaryDigest: plan.binary };
 }

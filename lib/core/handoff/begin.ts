@@ -4,25 +4,23 @@
  * @module
  */
 
-import type { Plan } from "../model/epoch.ts";
+import { isChecked, type Plan } from "../model/epoch.ts";
 import type { Inventory } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { type HandoffRequest, isRecoveryHandoff } from "../model/envoys.ts";
 import type { Replacing, Serving } from "../model/state.ts";
 import { lastKnownResources, queryResourcesBeforeHandoff } from "../envoys/inventory.ts";
 import { spawnChild } from "../envoys/initialising.ts";
 import { queryConnectionCountBeforeColdRestart } from "../lifecycle/cold_restart.ts";
-import { restartablePlans, substitutesForRolledBackFiles } from "../probation/last_good.ts";
 import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
 import { cutDrainingEpoch, describeCutsOfNextHandoff, pollDrainingEpochs, sortByPriority } from "../drain/draining.ts";
 import { beginHandBack } from "../probation/hand_back.ts";
+import type { Handoff } from "../model/envoys.ts";
+import { buildPreflightRequest } from "../desired/plans.ts";
 
 /** Starts a handoff: by asking the pod's other container, by requesting a preflight, or with a plan that has served. */
-export function beginHandoff(b: StepBuilder, serving: Serving, request: HandoffRequest): void {
-  const { epoch: from } = serving;
-  const { source, requests, cold, force, rollbackTo, plan } = request;
-  if (rollbackTo?.isInOtherSlot) return beginHandBack(b, from, request, rollbackTo);
-  const handoff = b.createHandoff(request);
+export function beginHandoff(b: StepBuilder, { epoch: from }: Serving, handoff: Handoff): void {
+  const { source, requests, cold, handBackTo, plan } = handoff;
+  if (handBackTo !== undefined) return beginHandBack(b, from, handoff, handBackTo);
   const attempt = b.allocateAttemptId();
   const to = cold ? 0 : from.number + 1;
   const cuts = cold ? undefined : describeCutsOfNextHandoff(b);
@@ -31,19 +29,8 @@ export function beginHandoff(b: StepBuilder, serving: Serving, request: HandoffR
   const phase = { kind: "replacing", from, handoff, step } as const;
   b.setPhase(phase);
   scheduleTrafficSampleNow(b);
-  if (plan !== undefined) return continueWithPlan(b, phase, attempt, plan);
-  b.addEffects({
-    kind: "preflight",
-    attempt,
-    depth: "full",
-    // A cold restart does not use the hot restart protocol, so the versions need not match.
-    hotRestartVersion: cold ? undefined : from.hotRestartVersion,
-    provenKeys: restartablePlans(b.state).map(({ key }) => key),
-    ...(rollbackTo === undefined
-      ? substitutesForRolledBackFiles(b.state)
-      : { snapshot: rollbackTo.snapshot, binary: rollbackTo.binary }),
-    ...(force ? { force } : {}),
-  });
+  if (isChecked(plan)) continueWithPlan(b, phase, attempt, plan);
+  else b.addEffects({ kind: "preflight", attempt, ...buildPreflightRequest(b.state, handoff) });
 }
 
 /** Takes the next step once the plan is known. A failed repair of the shared memory is repeated first. */
@@ -61,7 +48,7 @@ export function continueWithPlan(
   });
   if (isRepairing) b.addEffects({ kind: "repair_segment", attempt });
   // The serving epoch's problems with its control plane may be the very reason for an automatic rollback.
-  else if (isRecoveryHandoff(phase.handoff)) {
+  else if (phase.handoff.source === "probation" || phase.handoff.source === "recovery") {
     lockAndSpawnSuccessor(b, plan, lastKnownResources(b.state, phase.from)?.last);
   } else queryResourcesBeforeHandoff(b, phase.from);
 }
@@ -106,6 +93,10 @@ export function spawnSuccessor(
 ): void {
   const { number, admin } = phase.from;
   const step = spawnChild(b, { attempt, number: number + 1, plan }, { number, process: phase.from });
-  const predecessor = { admin, isForced: phase.handoff.force, carriesOver: { adminLayer: phase.from.plan.adminLayer } };
+  const predecessor = {
+    admin,
+    isForced: phase.handoff.force === true,
+    carriesOver: { adminLayer: phase.from.plan.adminLayer },
+  };
   b.setPhase({ ...phase, step: { ...step, before, predecessor } });
 }

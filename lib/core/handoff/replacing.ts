@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Epoch, type Exit } from "../model/epoch.ts";
+import type { Epoch, Exit } from "../model/epoch.ts";
 import type { Event, Inventory } from "../model/event.ts";
 import { pacedDelayMs } from "../model/pacing.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
@@ -22,16 +22,18 @@ import { continueWithPlan, lockAndSpawnSuccessor, spawnSuccessor } from "./begin
 import type { PeerObservation } from "../model/peer_observation.ts";
 import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
 import { beginColdRestartDrain } from "../lifecycle/cold_restart.ts";
-import { buildChildDiedRefusal, trackChildProgress } from "../envoys/initialising.ts";
+import { buildChildDiedRefusal, buildPreflightPassedFact, trackChildProgress } from "../envoys/initialising.ts";
 import { refusal } from "../model/refusal.ts";
 import { isAdminSilent, pollHealth, recordAdminResponse, recordStall } from "../envoys/health.ts";
-import { reportHandoffFailedAndRevertBinary } from "../lifecycle/handoff_outcome.ts";
-import { isStoredBinaryOnProbation, probationMsAfter } from "../probation/probation.ts";
+import { reportHandoffFailed } from "../lifecycle/handoff_outcome.ts";
+import { probationMsAfter, wouldRollBackCrash } from "../probation/probation.ts";
 import { baselineTraffic } from "../probation/sampling.ts";
-import { explainMissingApproval } from "../gate/approval.ts";
-import { findEarlierRefusal, hasNewerReferencedFiles } from "../triggers/triggers.ts";
 import { hasPeerSuccessor } from "../envoys/running.ts";
 import { rejectionRefusal } from "../envoys/rejections.ts";
+import { displacedBy } from "../desired/requests.ts";
+import { isSamePlan } from "../model/inputs.ts";
+import { listQueuedRequests, requeueRequests } from "../desired/queue.ts";
+import { onPreflightPassed } from "../probation/rollback.ts";
 
 type StepOf<K extends Replacing["step"]["kind"]> = Extract<Replacing["step"], { kind: K }>;
 
@@ -75,7 +77,7 @@ export function handleEventDuringHandoff(b: StepBuilder, phase: Replacing, event
     case "repairing":
       if (event.kind !== "segment_repaired" || event.attempt !== step.attempt) return;
       reportSegmentRepair(b, event.outcome);
-      return finishFailedHandoff(b, phase, step.refusal, step.plan);
+      return finishFailedHandoff(b, phase, step.refusal);
   }
 }
 
@@ -87,35 +89,20 @@ function handlePreflightResult(
 ): void {
   if (event.kind === "preflight_refused" && event.attempt === step.attempt) {
     b.report({ kind: "preflight_refused", refusal: event.refusal, tookMs: b.nowMs - step.beganAtMs });
-    return failBeforeSpawn(b, phase, event.refusal, event.checkedDigests);
+    return failBeforeSpawn(b, phase, event.refusal);
   }
   if (event.kind !== "preflight_passed" || event.attempt !== step.attempt) return;
   const { plan } = event;
-  const { bootstrapDigest, binaryDigest } = plan;
-  b.report({
-    kind: "preflight_passed",
-    cached: event.cached,
-    known: event.known,
-    filesUnchecked: event.filesUnchecked,
-    tookMs: b.nowMs - step.beganAtMs,
-    bootstrapDigest,
-    binaryDigest,
-  });
-  if (phase.handoff.when === "changed") {
-    if (plan.key === phase.from.plan.key && !hasNewerReferencedFiles(b.state)) {
-      return failBeforeSpawn(b, phase, refusal("unchanged", "the serving epoch already runs this content"), undefined);
-    }
-    const before = findEarlierRefusal(b.state, bootstrapDigest, binaryDigest);
-    if (before !== undefined && phase.handoff.source !== "retry") {
-      const detail = `${before.refusal.name}: ${before.refusal.detail}`;
-      return failBeforeSpawn(b, phase, refusal("refused_before", detail), plan);
-    }
+  b.report(buildPreflightPassedFact(event, b.nowMs - step.beganAtMs));
+  onPreflightPassed(b, phase.handoff.plan, event);
+  const checked = { ...phase, handoff: { ...phase.handoff, plan } };
+  if (
+    event.unavailable !== undefined && phase.handoff.source === "probation" &&
+    isSamePlan(plan, phase.from.plan)
+  ) {
+    return failBeforeSpawn(b, phase, refusal("binary_missing", event.unavailable));
   }
-  // The preflight may have read a newer bootstrap than the watch has. One that replaces a rolled-back file has served.
-  const isSubstitute = b.state.rolledBack.bootstrap && bootstrapDigest === b.state.lastGood?.bootstrapDigest;
-  const whyUnapproved = phase.handoff.isGated && !isSubstitute ? explainMissingApproval(b, bootstrapDigest) : undefined;
-  if (whyUnapproved !== undefined) return failBeforeSpawn(b, phase, refusal("gate_closed", whyUnapproved), undefined);
-  continueWithPlan(b, phase, step.attempt, plan);
+  continueWithPlan(b, checked, step.attempt, plan);
 }
 
 /**
@@ -144,7 +131,6 @@ function handleControlPlaneWait(
         "control_plane_unreachable",
         `epoch ${phase.from.number} has been disconnected from its control plane for ${seconds} s`,
       ),
-      step.plan,
     );
   }
   if (event.kind !== "inventory" || event.attempt !== phase.from.attempt) return;
@@ -153,17 +139,17 @@ function handleControlPlaneWait(
   const known = lastKnownResources(b.state, phase.from);
   if (known !== undefined && known.rejections.length > 0 && !phase.handoff.force) {
     const why = rejectionRefusal(phase.from.number, known.rejections, "`epochd restart --force`");
-    return failBeforeSpawn(b, phase, why, step.plan);
+    return failBeforeSpawn(b, phase, why);
   }
   // If the query failed although the admin endpoint works, the state of the control plane is unknown. Query again.
   const isUnknown = event.inventory === undefined && known?.last.subscriptions !== undefined &&
     !isAdminSilent(b.state, phase.from);
   const isDisconnected = isUnknown || event.inventory?.controlPlaneConnected === false;
   if (!isDisconnected || phase.handoff.force) return lockAndSpawnSuccessor(b, step.plan, known?.last);
-  if (b.state.pending?.force === true) {
+  if (listQueuedRequests(b.state).some(({ force }) => force)) {
     // Fail now, so that the queued forced handoff does not wait for this one.
     const detail = `epoch ${phase.from.number} is disconnected from its control plane, a forced handoff follows`;
-    return failBeforeSpawn(b, phase, refusal("control_plane_unreachable", detail), step.plan);
+    return failBeforeSpawn(b, phase, refusal("control_plane_unreachable", detail));
   }
   if (!step.hasReportedWait) {
     b.report({ kind: "control_plane_awaited", epoch: phase.from.number, timeoutMs: b.settings.controlPlaneWaitMs });
@@ -181,7 +167,7 @@ function handleHandoffLockStep(b: StepBuilder, phase: Replacing, step: StepOf<"l
   if (event.kind === "handoff_lock" && event.attempt === step.attempt) {
     if (!event.taken) {
       const reason = event.problem ?? "another supervisor holds handoff.lock";
-      return failBeforeSpawn(b, phase, refusal("handoff_elsewhere", reason), undefined);
+      return failBeforeSpawn(b, phase, refusal("handoff_elsewhere", reason));
     }
     b.setPhase({ ...phase, step: { ...step, lockedAtMs: b.nowMs } });
     return b.addEffects({ kind: "observe_peers", probeLock: false });
@@ -208,7 +194,7 @@ function isPreemptedByPeer({ from, step }: Replacing, seen: PeerObservation): bo
 function abandonHandoffForPeer(b: StepBuilder, phase: Replacing): void {
   const { from, step } = phase;
   if (step.kind === "preflight") b.addEffects({ kind: "cancel_preflight", attempt: step.attempt });
-  reportHandoffFailedAndRevertBinary(
+  reportHandoffFailed(
     b,
     phase,
     refusal("superseded", `another supervisor started epoch ${from.number + 1} first`),
@@ -230,7 +216,7 @@ function handleEventWhileSuccessorStarts(
     return;
   }
   if (event.kind === "timer" && event.name === "poll") querySlowSuccessor(b, phase, step);
-  const outcome = trackChildProgress(b, step, event);
+  const outcome = trackChildProgress(b, step, event, phase.handoff.isCancelled && displacedBy("rollback"));
   switch (outcome.kind) {
     case "nothing":
       return;
@@ -242,7 +228,7 @@ function handleEventWhileSuccessorStarts(
       abortSuccessor(b, outcome.epoch);
       return repairAfterFailedSuccessor(b, phase, child, outcome.refusal);
     case "not_spawned":
-      return failBeforeSpawn(b, phase, outcome.refusal, child.plan);
+      return failBeforeSpawn(b, phase, outcome.refusal);
     case "too_late":
       return killSuccessor(b, phase, child, outcome.refusal);
   }
@@ -311,7 +297,10 @@ function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: 
       b.report(buildEpochExitedFact(b, phase.from, exit, "newest"));
       return stopAfterEnvoyQuit(b, { child: pendingSuccessorCleanup(step)?.child, newest: undefined });
     }
-    if (step.kind === "initialising" && !isStoredBinaryOnProbation(b.state)) {
+    // A rollback outlasts the crash, which may be the very reason for it.
+    requeueRequests(b, ({ source }) => source === "rollback");
+    const isWanted = phase.handoff.source === "rollback" || !(phase.handoff.isCancelled || wouldRollBackCrash(b));
+    if (step.kind === "initialising" && isWanted) {
       return continueWithoutParent(b, phase, step, exit);
     }
     if (step.kind === "preflight") b.addEffects({ kind: "cancel_preflight", attempt: step.attempt });
@@ -319,7 +308,7 @@ function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: 
     const stage = step.kind === "initialising" ? "LIVE" : "started";
     const when = "refusal" in step ? "after its successor had failed" : `before its successor was ${stage}`;
     const reason = refusal("superseded_by_crash", `epoch ${phase.from.number} died ${when}`);
-    reportHandoffFailedAndRevertBinary(b, phase, reason);
+    reportHandoffFailed(b, phase, reason);
     return onServingEpochDied(b, phase.from, exit, pendingSuccessorCleanup(step));
   }
   if ("child" in step && attempt === step.child.attempt) {

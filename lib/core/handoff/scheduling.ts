@@ -1,82 +1,54 @@
 /**
- * Decides when queued triggers may start their handoff, and reports why they wait.
+ * Decides when the queued change may start its handoff, and reports why it waits.
  *
  * @module
  */
 
-import type { StepBuilder } from "../model/step_builder.ts";
-import type { QueuedTriggers, Serving, WaitReason } from "../model/state.ts";
-import { rollbackPlan, takeDueRollback } from "../probation/rollback.ts";
-import { isAdminSilent } from "../envoys/health.ts";
+import type { QueuedChange, WaitReason } from "../model/desired.ts";
+import type { Serving } from "../model/state.ts";
+import { StepBuilder } from "../model/step_builder.ts";
 import { beginHandoff } from "./begin.ts";
+import { checkInBackground } from "../desired/retry.ts";
 import { describeCutsOfNextHandoff, drainTimeEndMs, listDisplacedEpochs } from "../drain/draining.ts";
-import { explainMissingApproval } from "../gate/approval.ts";
-import {
-  dequeueTriggers,
-  digestsForNextHandoff,
-  doWatchedFilesMatchCurrentPlan,
-  dropQueuedChangeIfKnownInvalid,
-  dropRequests,
-} from "../triggers/triggers.ts";
-import { refusal } from "../model/refusal.ts";
-import type { HandoffRequest } from "../model/envoys.ts";
+import { dequeue, describeQueuedHandoff, updateQueuedChange } from "../desired/queue.ts";
+import { desiredPlan, isSamePlan } from "../model/inputs.ts";
+import { handBackAfterFailedProbation } from "../probation/hand_back.ts";
+import { isAdminSilent } from "../envoys/health.ts";
+import { rollbackPlan } from "../desired/plans.ts";
+import { watchedEpoch } from "../envoys/running.ts";
 
-/** Starts a pending rollback, a recovery or the queued handoff if nothing blocks it. Otherwise records why it waits. */
+/** Starts a hand-back, a recovery or the queued change if nothing blocks it. Otherwise records why it waits. */
 export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
-  const { phase, pending, handBack } = b.state;
-  if (phase.kind === "serving") {
-    if (handBack !== undefined) return pending && deferTriggers(b, pending, "handoff");
-    const recovery = takeDueRollback(b, isAdminSilent(b.state, phase.epoch)) ?? takeDueUdpRecovery(b, phase);
-    if (recovery !== undefined) {
-      beginHandoff(b, phase, recovery);
-      return startQueuedHandoffIfUnblocked(b);
-    }
-    // Only a cold restart can replace an epoch with a silent admin, so it does not wait for the rollback.
-    if (rollbackPlan(b.state) !== undefined && !pending?.cold) {
-      return pending && deferTriggers(b, pending, "handoff");
-    }
+  if (b.state.phase.kind === "serving") {
+    handBackAfterFailedProbation(b, b.state.phase.epoch);
+    beginUdpRecoveryIfDue(b, b.state.phase);
   }
-  if (pending === undefined) return;
+  const { phase, queued, handBack, notBeforeMs } = b.state;
+  if (queued === undefined) return;
   const isHandoffRunning = phase.kind === "replacing" || (phase.kind === "stopping" && phase.after !== undefined);
-  if (isHandoffRunning) return deferTriggers(b, pending, "handoff");
-  // Wait until the binary store's `current` and `previous` symlinks are written, or the preflight could pick a binary
-  // that is about to be rolled back.
-  if (phase.kind !== "serving" || b.state.switched?.kind === "settling") return;
-  const jitterMs = pending.notBeforeMs - b.nowMs;
-  if (jitterMs > 0) return deferTriggers(b, pending, "jitter", jitterMs);
+  if (isHandoffRunning || handBack !== undefined) return defer(b, queued, "handoff");
+  if (phase.kind !== "serving") return;
+  if (notBeforeMs > b.nowMs) return defer(b, queued, "jitter", notBeforeMs - b.nowMs);
+  const request = describeQueuedHandoff(b.state, queued);
   // A successor needs the serving epoch's sockets, which only its main thread can hand over.
-  if (isAdminSilent(b.state, phase.epoch) && !pending.cold) return deferTriggers(b, pending, "admin_silent");
-  const drainMs = pending.cold || pending.rollbackTo !== undefined ? 0 : timeUntilRoomToDrainMs(b);
-  if (drainMs > 0) return deferTriggers(b, pending, "predecessor_drains", drainMs);
-  const [bootstrapDigest] = digestsForNextHandoff(b.state, phase.epoch.plan);
-  const whyUnapproved = pending.isGated ? explainMissingApproval(b, bootstrapDigest) : undefined;
-  if (whyUnapproved !== undefined) return waitForApproval(b, pending, whyUnapproved);
-  const { sources, requests, when, force, cold, isGated, rollbackTo, isReplacement } = dequeueTriggers(b, pending);
-  const source = rollbackTo === undefined ? sources[0] ?? "signal" : "rollback";
-  const tries = source === "retry" ? b.state.retry?.tries ?? 0 : 0;
-  if (when === "always" || !doWatchedFilesMatchCurrentPlan(b.state)) {
-    return beginHandoff(b, phase, {
-      source,
-      requests,
-      when,
-      force,
-      tries,
-      cold,
-      isGated,
-      rollbackTo,
-      isReplacement,
-    });
-  }
-  b.set({ retry: undefined });
-  dropRequests(b, source, requests, refusal("unchanged", "the serving epoch already runs this content"));
+  if (isAdminSilent(b.state, phase.epoch) && !request.cold) return defer(b, queued, "admin_silent");
+  // Whatever replaces a plan that has failed its probation is as urgent as a rollback.
+  const isUrgent = request.source === "rollback" || b.state.probation?.step.kind === "rolling_back";
+  const drainMs = request.cold || isUrgent ? 0 : timeUntilRoomToDrainMs(b);
+  if (drainMs > 0) return defer(b, queued, "predecessor_drains", drainMs);
+  const handoff = b.createHandoff(request);
+  dequeue(b, handoff);
+  beginHandoff(b, phase, handoff);
 }
 
-/** Returns a handoff to the same plan if nothing reads the UDP sockets, because the predecessor has died. */
-function takeDueUdpRecovery(b: StepBuilder, { epoch }: Serving): HandoffRequest | undefined {
-  const { attempt, plan } = epoch;
-  if (attempt !== b.state.unreadUdpAttempt || isAdminSilent(b.state, epoch) || rollbackPlan(b.state)) return undefined;
+/** Hands off to the same plan if nothing reads the UDP sockets, because the predecessor has died. */
+function beginUdpRecoveryIfDue(b: StepBuilder, phase: Serving): void {
+  const { state } = b;
+  const { attempt, plan } = phase.epoch;
+  if (attempt !== state.unreadUdpAttempt || isAdminSilent(state, phase.epoch)) return;
+  if (rollbackPlan(state) !== undefined || state.handBack !== undefined) return;
   b.set({ unreadUdpAttempt: undefined });
-  return { source: "recovery", requests: [], when: "always", force: false, tries: 0, plan };
+  beginHandoff(b, phase, b.createHandoff({ source: "recovery", requests: [], plan }));
 }
 
 /** Returns the time until every draining epoch that another handoff would terminate has had its `drain_time`. */
@@ -84,26 +56,16 @@ function timeUntilRoomToDrainMs(b: StepBuilder): number {
   return Math.max(0, ...listDisplacedEpochs(b).map((entry) => drainTimeEndMs(b, entry) - b.nowMs));
 }
 
-function waitForApproval(b: StepBuilder, pending: QueuedTriggers, why: string): void {
-  deferTriggers(b, pending, "gate");
-  const deferred = b.state.pending;
-  if (deferred === undefined || deferred.whyUnapproved === why) return;
-  b.set({ pending: { ...deferred, whyUnapproved: why } });
-  b.report({ kind: "gate_closed", why, isFileUsable: b.state.gate?.problem === undefined });
-}
-
-function deferTriggers(b: StepBuilder, pending: QueuedTriggers, reason: WaitReason, waitMs?: number): void {
-  if (dropQueuedChangeIfKnownInvalid(b, pending) || pending.waitReason === reason) return;
-  b.set({ pending: { ...pending, waitReason: reason, untilMs: waitMs === undefined ? undefined : b.nowMs + waitMs } });
+function defer(b: StepBuilder, queued: QueuedChange, reason: WaitReason, waitMs?: number): void {
+  const plan = desiredPlan(b.state);
+  // An invalid edit is refused now, and not after the wait.
+  if (!isSamePlan(plan, queued.checked) && !isSamePlan(plan, watchedEpoch(b.state)?.plan ?? plan)) {
+    updateQueuedChange(b, { checked: plan, refusal: undefined });
+    checkInBackground(b, plan);
+  }
+  if (queued.waitReason === reason) return;
+  updateQueuedChange(b, { waitReason: reason, untilMs: waitMs === undefined ? undefined : b.nowMs + waitMs });
   const cuts = reason === "predecessor_drains" ? describeCutsOfNextHandoff(b) : undefined;
   b.report({ kind: "trigger_deferred", reason, waitMs, cuts });
   if (waitMs !== undefined && reason === "jitter") b.setTimer(reason, waitMs);
-}
-
-/**
- * Clears the recorded wait reason, so that the next scheduling pass sets the timer again if it fired slightly early.
- */
-export function clearQueuedTriggersWaitReason(b: StepBuilder): void {
-  const { pending } = b.state;
-  if (pending !== undefined) b.set({ pending: { ...pending, waitReason: undefined } });
 }

@@ -12,10 +12,10 @@ import type { ColdRestart, StartGoal } from "../model/envoys.ts";
 import type { Phase, Replacing, Stopping } from "../model/state.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { drainTimeoutMs } from "../envoys/termination.ts";
-import { revertBinarySymlinksOfFailedRequest } from "../probation/binary_symlinks.ts";
 import { type Change, probationMsAfter } from "../probation/probation.ts";
 import { baselineTraffic } from "../probation/sampling.ts";
-import { rememberRefusal } from "../envoys/refused_content.ts";
+import { isSamePlan } from "../model/inputs.ts";
+import { reportFailure } from "./handoff_outcome.ts";
 
 /** Queries the serving epoch's connection count after preflight, so that the log can say how many will be closed. */
 export function queryConnectionCountBeforeColdRestart(
@@ -88,9 +88,7 @@ export function reportColdRestartLive(
 export function rollBackColdRestart(b: StepBuilder, cold: ColdRestart, reason: Refusal, exit: Exit): boolean {
   const { from, plan } = cold;
   reportColdRestartFailed(b, cold, reason);
-  if (plan.key === from.plan.key) return false;
-  // Allow no retries: each one would close as many connections as this restart did.
-  rememberRefusal(b, reason, plan, b.settings.retryLimit);
+  if (isSamePlan(plan, from.plan)) return false;
   b.report({ kind: "serving_epoch_died", epoch: 0, exit, answer: "rollback" });
   const goal = { ...buildEpochZeroStartGoal(b, from.plan), gapSinceMs: cold.endedAtMs ?? b.nowMs };
   b.requestPhase({ kind: "start_afresh", goal });
@@ -129,16 +127,7 @@ export function convertToShutdown(phase: Stopping, reason: string): Stopping {
 }
 
 function reportColdRestartFailed(b: StepBuilder, { handoff, from }: ColdRestart, reason: Refusal): void {
-  b.report({
-    kind: "handoff_failed",
-    handoff: handoff.id,
-    from: from.number,
-    to: 0,
-    requests: handoff.requests,
-    refusal: reason,
-    tookMs: b.nowMs - handoff.beganAtMs,
-  });
-  revertBinarySymlinksOfFailedRequest(b, handoff.requests, reason, from.plan);
+  reportFailure(b, handoff, from, reason, "outage");
 }
 
 function buildEpochZeroStartGoal(b: StepBuilder, plan: Plan): StartGoal {

@@ -5,17 +5,17 @@
  */
 
 import { REVIVAL_TRIES } from "../model/timing.ts";
-import type { Plan } from "../model/epoch.ts";
 import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
-import { rollbackPlan } from "../probation/rollback.ts";
 import { remainingPredecessors } from "../drain/draining.ts";
+import { findRollbackRequest, rollbackPlan } from "../desired/plans.ts";
+import type { Inputs } from "../model/inputs.ts";
 
 /** The action after the serving epoch has died. `lastGood` is the plan to roll back to, if any. */
 export type RecoveryDecision =
   /** Start the same epoch number again, so that the draining epochs keep their connections. */
-  | { readonly kind: "revive"; readonly lastGood: Plan | undefined; readonly tries: number }
-  | { readonly kind: "roll_back"; readonly lastGood: Plan }
+  | { readonly kind: "revive"; readonly lastGood: Inputs | undefined; readonly tries: number }
+  | { readonly kind: "roll_back"; readonly lastGood: Inputs }
   /** Do what the `on_crash` setting says; see {@link CrashDecision}. */
   | { readonly kind: "crash" };
 
@@ -27,7 +27,7 @@ export type CrashDecision =
 /** Chooses between restarting the dead epoch next to the draining ones, rolling back, and applying `on_crash`. */
 export function decideRecovery(state: State, { onCrash }: Settings, nowMs: number): RecoveryDecision {
   const lastGood = rollbackPlan(state);
-  const isCold = lastGood !== undefined && state.probation?.needsColdRestart === true;
+  const isCold = lastGood !== undefined && (findRollbackRequest(state)?.cold ?? state.probation?.needsColdRestart);
   const predecessors = remainingPredecessors(state);
   // With `on_crash: restart`, giving up would only cut the draining epochs' streams. Their deadline ends a crash loop.
   const isUnlimited = onCrash === "restart" && predecessors.some(({ deadlineMs }) => nowMs < deadlineMs);

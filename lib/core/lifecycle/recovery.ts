@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type Child, digestInPlan, type Epoch, type Exit, formatExit } from "../model/epoch.ts";
+import { type Child, type Epoch, type Exit, formatExit, isChecked } from "../model/epoch.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { StartGoal } from "../model/envoys.ts";
 import type { InitialisingChild, Replacing } from "../model/state.ts";
@@ -19,7 +19,7 @@ import {
 import { buildEpochExitedFact } from "../envoys/termination.ts";
 import { rollBackColdRestart } from "./cold_restart.ts";
 import { spawnChild } from "../envoys/initialising.ts";
-import { reportHandoffFailedAndRevertBinary } from "./handoff_outcome.ts";
+import { reportHandoffFailed } from "./handoff_outcome.ts";
 import {
   cutDrainingEpoch,
   forgetPeerEpochsFrom,
@@ -27,15 +27,18 @@ import {
   signalDrainingEpoch,
 } from "../drain/draining.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
-import { liftRollback, restartablePlans } from "../probation/last_good.ts";
 import { enterStopping, markServiceEnded } from "./shutdown.ts";
 import { decideActionAfterCrash, decideRecovery } from "./crash_policy.ts";
 import { failTakeoverAndReturnToStandby, standByAfterCrash } from "../coordination/takeover.ts";
 import { handBackAfterFailedProbation, isCrashHandedBack } from "../probation/hand_back.ts";
 import { failProbationAfterCrash } from "../probation/probation.ts";
-import { finishRollback, rollbackPlan } from "../probation/rollback.ts";
+import { finishRollback } from "../probation/rollback.ts";
 import { hasOwnPredecessor, listPredecessors } from "../envoys/running.ts";
 import { inheritKeptSockets } from "./kept_sockets.ts";
+import { restartablePlans, rollbackPlan } from "../desired/plans.ts";
+import { failRequests } from "../desired/queue.ts";
+import { isSamePlan } from "../model/inputs.ts";
+import { recordFailure } from "../desired/retry.ts";
 
 /**
  * A successor that must be cleaned up before a recovery. `child` is undefined once only the shared memory repair is
@@ -55,7 +58,6 @@ export function onServingEpochDied(
 ): void {
   const isHandedBack = isCrashHandedBack(b);
   if (isHandedBack && cleanup === undefined) return standByAfterCrash(b, epoch, exit, undefined);
-  b.set({ retry: undefined });
   b.report(buildEpochExitedFact(b, epoch, exit, "newest"));
   failProbationAfterCrash(b, epoch, exit, true);
   handBackAfterFailedProbation(b, epoch);
@@ -67,7 +69,7 @@ export function onServingEpochDied(
 
 function replaceDeadEpoch(
   b: StepBuilder,
-  epoch: Pick<Epoch, "number" | "plan">,
+  epoch: Pick<StartGoal, "number" | "plan">,
   exit: Exit,
   cleanup?: PendingCleanup,
 ): void {
@@ -118,7 +120,7 @@ export function continueWithoutParent(b: StepBuilder, phase: Replacing, step: In
   const { number, plan, spawnedAtMs } = step.child;
   const leftMs = Math.max(0, spawnedAtMs + b.settings.liveTimeoutMs - b.nowMs);
   b.setTimer("deadline", Math.min(PARENTLESS_LIVE_TIMEOUT_MS, leftMs));
-  reportHandoffFailedAndRevertBinary(
+  reportHandoffFailed(
     b,
     phase,
     refusal("superseded_by_crash", `epoch ${phase.from.number} died while epoch ${number} started`),
@@ -135,10 +137,14 @@ export function continueWithoutParent(b: StepBuilder, phase: Replacing, step: In
   b.setPhase({ kind: "starting", goal, step: { ...step, predecessor: undefined } });
 }
 
-/** Starts the epoch that `goal` describes. In cross-pod mode, a revival acquires handoff.lock first. */
+/** Starts the epoch that `goal` describes, after a preflight if it needs one. A revival acquires handoff.lock first. */
 export function beginEpochStart(b: StepBuilder, goal: StartGoal): void {
-  if (goal.plan === undefined) return;
   const attempt = b.allocateAttemptId();
+  if (!isChecked(goal.plan)) {
+    b.setPhase({ kind: "starting", goal, step: { kind: "preflight", attempt, beganAtMs: b.nowMs } });
+    const depth = goal.cause === "first" ? "first" : "restart";
+    return b.addEffects({ kind: "preflight", attempt, plan: goal.plan, depth });
+  }
   if (!b.settings.crossPod || goal.cause !== "revival" || b.state.handoffLock) {
     return spawnEpoch(b, goal, attempt);
   }
@@ -150,7 +156,7 @@ export function beginEpochStart(b: StepBuilder, goal: StartGoal): void {
 export function spawnEpoch(b: StepBuilder, requested: StartGoal, attempt: number): void {
   const goal = inheritKeptSockets(b.state, requested);
   const { plan, number, cause, peerEpoch, predecessor } = goal;
-  if (plan === undefined) return;
+  if (!isChecked(plan)) return;
   // Epoch 0 recreates the shared memory segment.
   if (number === 0) b.set({ needsSegmentRepair: false });
   forgetPeerEpochsFrom(b, number);
@@ -175,18 +181,18 @@ export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, 
   }
   if (reason.name === "successor_incomplete") return markServiceEnded(b, 4, `${reason.name}: ${reason.detail}`);
   // A successor that continued without its parent has failed, so the parent's rollback is due.
-  const lastGood = rollbackPlan(b.state);
-  if (goal.cause === "revival" && goal.plan !== undefined && lastGood !== undefined && goal.plan.key !== lastGood.key) {
-    return replaceDeadEpoch(b, { number: goal.number, plan: goal.plan }, exit);
+  const target = rollbackPlan(b.state);
+  if (goal.cause === "revival" && target !== undefined && !isSamePlan(goal.plan, target)) {
+    return replaceDeadEpoch(b, goal, exit);
   }
-  const failed = b.state.probation?.plan;
-  if (
-    failed !== undefined && lastGood !== undefined && goal.plan?.key === lastGood.key && failed.key !== lastGood.key
-  ) {
-    // Nothing serves, and the last good plan no longer starts. The plan that has failed its probation did.
+  const { probation } = b.state;
+  const before = probation?.step.kind === "rolling_back" ? probation.plan : restartablePlans(b.state)[0];
+  if (before !== undefined && isSamePlan(goal.plan, target) && !isSamePlan(before, target)) {
+    // Nothing serves, and the target of the rollback no longer starts. The plan that it was to replace did.
+    failRequests(b, b.state.requests.filter(({ source }) => source === "rollback"), reason);
     finishRollback(b, undefined);
-    liftRollback(b, (subject, { digest }) => digest === digestInPlan(failed, subject));
-    return startEpochAfterSuccessorCleanup(b, { ...goal, plan: failed, cold: undefined });
+    recordFailure(b, goal.plan, reason, "successor");
+    return startEpochAfterSuccessorCleanup(b, { ...goal, plan: before, cold: undefined });
   }
   const tries = goal.tries + 1;
   const mayRetry = goal.cause === "join" || (goal.cause === "revival" && listPredecessors(b.state).length > 0);
@@ -200,7 +206,7 @@ export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, 
   }
   // Restart with a binary and bootstrap that have been LIVE before, if there are any.
   const served = restartablePlans(b.state);
-  const plan = served.find(({ key }) => key === goal.plan?.key) ?? served[0] ?? goal.plan;
+  const plan = served.find((one) => isSamePlan(one, goal.plan)) ?? served[0] ?? goal.plan;
   restartFailOverOrExitAfterCrash(
     b,
     { ...goal, plan, cause: "crash", number: 0, tries, cold: undefined },
@@ -258,7 +264,6 @@ export function beginEpochZero(b: StepBuilder, goal: StartGoal): void {
 /** Restarts a serving epoch that died while its predecessor, the peer's epoch `peerEpoch`, was draining. */
 export function rejoinPeerAfterCrash(b: StepBuilder, epoch: Epoch, exit: Exit, peerEpoch: number, tries: number): void {
   const { number, plan } = epoch;
-  b.set({ retry: undefined });
   b.report(buildEpochExitedFact(b, epoch, exit, "newest"));
   b.report({ kind: "serving_epoch_died", epoch: number, exit, answer: "revival" });
   failProbationAfterCrash(b, epoch, exit, false);

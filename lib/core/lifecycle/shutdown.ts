@@ -38,13 +38,13 @@ import {
   successorWaitTimeoutMs,
 } from "../coordination/coordination.ts";
 import { abandonColdRestart, convertToShutdown, startEpochZeroAfterDrain } from "./cold_restart.ts";
-import { reportHandoffFailedAndRevertBinary } from "./handoff_outcome.ts";
+import { reportHandoffFailed } from "./handoff_outcome.ts";
 import { refusal } from "../model/refusal.ts";
-import { dropQueuedTriggers } from "../triggers/triggers.ts";
+import { dropQueuedChange } from "../desired/queue.ts";
 
 /** Ends the service with an exit code. Call it only when no Envoy is starting or serving. */
 export function markServiceEnded(b: StepBuilder, exitCode: ExitCode, reason: string): void {
-  dropQueuedTriggers(b, refusal("stopping", `supervisor is exiting: ${reason}`));
+  dropQueuedChange(b, refusal("stopping", `supervisor is exiting: ${reason}`));
   if (hasOwnDrainingEpoch(b.state)) {
     // An aborted successor keeps its drain deadline, because a peer's epoch is serving.
     if (hasOwnPredecessor(b.state)) limitDrainsForStop(b, 0);
@@ -63,7 +63,7 @@ export function onStopRequested(b: StepBuilder, source: string): void {
   if (phase.kind === "stopping" && phase.after !== undefined) {
     b.report({ kind: "stop_requested", source, times: 1 });
     b.setPhase(convertToShutdown(phase, `stopped by ${source}`));
-    return dropQueuedTriggers(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
+    return dropQueuedChange(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
   }
   if (phase.kind === "stopping") return onRepeatedStop(b, phase, source);
   if (phase.kind === "handing_over" || (phase.kind === "superseded" && hasOwnDrainingEpoch(b.state))) {
@@ -75,7 +75,7 @@ export function onStopRequested(b: StepBuilder, source: string): void {
   }
   b.report({ kind: "stop_requested", source, times: 1 });
   if (phase.kind === "replacing") {
-    reportHandoffFailedAndRevertBinary(b, phase, refusal("stopping", "supervisor is stopping"));
+    reportHandoffFailed(b, phase, refusal("stopping", "supervisor is stopping"));
   }
   const isPreparing = (phase.kind === "replacing" && phase.step.kind === "preflight") ||
     (phase.kind === "joining" && phase.step.kind === "preflight") ||
@@ -116,7 +116,7 @@ export function stopAfterEnvoyQuit(b: StepBuilder, remaining: Pick<Stopping, "ch
   abandonColdRestart(b, phase, "stopping");
   if (phase.kind === "replacing") {
     if (phase.step.kind === "preflight") b.addEffects({ kind: "cancel_preflight", attempt: phase.step.attempt });
-    reportHandoffFailedAndRevertBinary(b, phase, refusal("stopping", "Envoy was asked to quit"));
+    reportHandoffFailed(b, phase, refusal("stopping", "Envoy was asked to quit"));
   }
   const reason = `stopped by ${QUIT_SOURCE}`;
   enterStopping(b, { kind: "stopping", exitCode: 0, reason, times: 0, ...remaining, step: { kind: "ending_child" } });
@@ -125,9 +125,8 @@ export function stopAfterEnvoyQuit(b: StepBuilder, remaining: Pick<Stopping, "ch
 /** Enters the `stopping` phase. A starting child is killed first. */
 export function enterStopping(b: StepBuilder, stopping: Stopping): void {
   if (stopping.after === undefined) {
-    dropQueuedTriggers(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
+    dropQueuedChange(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
   }
-  b.set({ debouncing: undefined, retry: undefined });
   b.setPhase(stopping);
   if (stopping.child !== undefined) killChild(b, stopping.child);
   else continueShutdownWithoutStartingChild(b, stopping);

@@ -22,48 +22,33 @@ import {
 } from "./recovery.ts";
 import { reportColdRestartLive } from "./cold_restart.ts";
 import { buildChildDiedRefusal, trackChildProgress } from "../envoys/initialising.ts";
-import type { Refusal, RefusalName } from "../model/refusal.ts";
+import { type Refusal, refusal } from "../model/refusal.ts";
 import { isQuit, markServiceEnded, stopAfterEnvoyQuit } from "./shutdown.ts";
 import { onPeerSucceeded } from "../coordination/takeover.ts";
 import { acceptingEpochs, hasOwnPredecessor, listPredecessors } from "../envoys/running.ts";
-import { restartablePlans, withLastGoodBinary } from "../probation/last_good.ts";
 import { fallBackToEpochZero } from "./kept_sockets.ts";
 import { abortSuccessor } from "../drain/draining.ts";
+import { restartablePlans } from "../desired/plans.ts";
+import { chooseFallback, choosePlanForStart } from "../desired/start.ts";
+import { onPreflightPassed } from "../probation/rollback.ts";
+import { type Inputs, toInputs } from "../model/inputs.ts";
 
 /** The phase in which an epoch starts while no other is serving. */
 export type Starting = Extract<Phase, { kind: "starting" }>;
 /** The phase that waits for the backoff between two start attempts. */
 export type Pausing = Extract<Phase, { kind: "pausing" }>;
 
-/** Starts the first epoch. Its preflight runs only the cheap checks, since there is no traffic to protect yet. */
+/**
+ * Starts the first epoch. Its preflight runs only the cheap checks, since there is no traffic to protect yet.
+ * For `bootstrap`, see `choosePlanForStart`.
+ */
 export function beginFirstStart(
   b: StepBuilder,
-  { snapshot, gapSinceMs, takeover }: Pick<StartGoal, "takeover"> & {
-    readonly gapSinceMs?: number;
-    /** The file name of the bootstrap snapshot that served last, to start instead of the configured bootstrap. */
-    readonly snapshot?: string;
-  } = {},
+  { gapSinceMs, takeover, bootstrap }: Partial<Pick<StartGoal, "gapSinceMs" | "takeover"> & Pick<Inputs, "bootstrap">> =
+    {},
 ): void {
-  const attempt = b.allocateAttemptId();
-  const goal: StartGoal = {
-    cause: "first",
-    number: 0,
-    plan: undefined,
-    peerEpoch: undefined,
-    gapSinceMs,
-    tries: 0,
-    takeover,
-  };
-  b.setPhase({ kind: "starting", goal, step: { kind: "preflight", attempt, beganAtMs: b.nowMs } });
-  const substitutes = withLastGoodBinary(b.state, snapshot === undefined ? b.state.firstStart : { snapshot });
-  b.set({ firstStart: undefined });
-  b.addEffects({
-    kind: "preflight",
-    attempt,
-    depth: "first",
-    provenKeys: [],
-    ...substitutes,
-  });
+  const plan = choosePlanForStart(b, bootstrap);
+  beginEpochStart(b, { cause: "first", number: 0, plan, peerEpoch: undefined, gapSinceMs, tries: 0, takeover });
 }
 
 /** Handles an event while an epoch starts and no other is serving. */
@@ -74,16 +59,17 @@ export function handleEventInStartingPhase(b: StepBuilder, phase: Starting, even
       return handleHandoffLockStep(b, phase, step, event);
     case "preflight":
       if (event.kind === "preflight_refused" && event.attempt === step.attempt) {
-        return onFirstStartRefused(b, goal, event, step.beganAtMs);
+        return onStartRefused(b, goal, event.refusal, step.beganAtMs);
       }
       if (event.kind !== "preflight_passed" || event.attempt !== step.attempt) return;
+      onPreflightPassed(b, goal.plan, event);
       return beginEpochStart(b, { ...goal, plan: event.plan });
     case "initialising":
       if (event.kind === "child_exited" && event.attempt === step.child.attempt) {
         b.report(buildEpochExitedFact(b, step.child, event.exit, "child"));
         // Exit code 0 is a request to quit only if the process has shown that it is an Envoy.
         const isEnvoy = step.lastResponse !== undefined ||
-          restartablePlans(b.state).some(({ binaryDigest }) => binaryDigest === step.child.plan.binaryDigest);
+          restartablePlans(b.state).some(({ binary }) => binary === step.child.plan.binary);
         if (isEnvoy && step.predecessor === undefined && isQuit(b, event.exit)) return stopAfterEnvoyQuit(b);
         const why = buildChildDiedRefusal(step, event.exit);
         return onEnvoyFailed(b, phase, step.child.attempt, why, event.exit);
@@ -107,34 +93,17 @@ export function handleEventInStartingPhase(b: StepBuilder, phase: Starting, even
   }
 }
 
-/** The refusals that another bootstrap may avoid. */
-const OF_BOOTSTRAP: readonly RefusalName[] = [
-  "bootstrap_invalid",
-  "bootstrap_missing",
-  "bootstrap_unreadable",
-  "resource_invalid",
-  "validation_crashed",
-  "address_in_use",
-  "address_unavailable",
-];
-
-/** Starts the last good bootstrap instead of a refused one, so that a typo does not become an outage. Otherwise exits. */
-function onFirstStartRefused(
-  b: StepBuilder,
-  { gapSinceMs, takeover }: StartGoal,
-  { refusal, checkedDigests }: Extract<Event, { kind: "preflight_refused" }>,
-  beganAtMs: number,
-): void {
+function onStartRefused(b: StepBuilder, goal: StartGoal, refusal: Refusal, beganAtMs: number): void {
   b.report({ kind: "preflight_refused", refusal, tookMs: b.nowMs - beganAtMs });
-  const { fallbackSnapshot: snapshot } = b.state;
-  if (snapshot === undefined || !OF_BOOTSTRAP.includes(refusal.name)) {
-    return markServiceEnded(b, 3, `${refusal.name}: ${refusal.detail}`);
-  }
-  b.report({ kind: "last_good_started", path: b.settings.envoyConfig, refusal });
-  const { bootstrapDigest, binaryDigest } = checkedDigests ?? {};
-  const refused = { refusal, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: 0, isAtStart: true } as const;
-  b.set({ fallbackSnapshot: undefined, refused: [refused] });
-  beginFirstStart(b, { snapshot, gapSinceMs, takeover });
+  if (goal.cause !== "first") return onStartFailed(b, goal, refusal, { code: 127, why: refusal.detail });
+  if (!startFallback(b, goal, refusal)) markServiceEnded(b, 3, `${refusal.name}: ${refusal.detail}`);
+}
+
+/** Starts another plan after the first one has failed. Returns false if there is none. */
+function startFallback(b: StepBuilder, goal: StartGoal, reason: Refusal): boolean {
+  const plan = chooseFallback(b, goal.plan, reason);
+  if (plan !== undefined) beginEpochStart(b, { ...goal, number: 0, plan });
+  return plan !== undefined;
 }
 
 /** Waits for handoff.lock before restarting a dead epoch in cross-pod mode, because a peer may be doing the same. */
@@ -182,6 +151,10 @@ function handleEventWhileEnvoyInitialises(
       abortSuccessor(b, outcome.epoch);
       return onEnvoyFailed(b, phase, step.child.attempt, outcome.refusal, { code: 1, why: outcome.refusal.detail });
     case "not_spawned":
+      // The binary was replaced. A preflight finds a copy, or else takes the new file.
+      if (outcome.refusal.name === "binary_missing" && !goal.isRechecked && goal.cause !== "cold" && !goal.takeover) {
+        return beginEpochStart(b, { ...goal, plan: toInputs(goal.plan), isRechecked: true });
+      }
       if (goal.cause === "first") return markServiceEnded(b, 3, `${outcome.refusal.name}: ${outcome.refusal.detail}`);
       return onStartFailed(b, goal, outcome.refusal, { code: 127, why: outcome.refusal.detail });
     case "too_late":
@@ -210,8 +183,7 @@ function onEnvoyFailed(b: StepBuilder, phase: Starting, attempt: number, reason:
   if (goal.cause === "first" && reason.name === "child_died") {
     const diagnosis = b.allocateAttemptId();
     b.setPhase({ ...phase, step: { kind: "diagnosing", attempt: diagnosis, beganAtMs: b.nowMs, exit } });
-    const substitutes = withLastGoodBinary(b.state);
-    return b.addEffects({ kind: "preflight", attempt: diagnosis, depth: "full", provenKeys: [], ...substitutes });
+    return b.addEffects({ kind: "preflight", attempt: diagnosis, plan: toInputs(goal.plan), depth: "full" });
   }
   // Only an epoch with a parent needs the INITIALIZING flag cleared. Epoch 0 recreates the shared memory.
   const hasParent = goal.cause === "revival" || goal.cause === "join";
@@ -247,11 +219,12 @@ function handleDiagnosticPreflightResult(
   event: Event,
 ): void {
   if (event.kind === "preflight_refused" && event.attempt === step.attempt) {
-    return onFirstStartRefused(b, goal, event, step.beganAtMs);
+    return onStartRefused(b, goal, event.refusal, step.beganAtMs);
   }
   if (event.kind === "preflight_passed" && event.attempt === step.attempt) {
     if (isQuit(b, step.exit)) return stopAfterEnvoyQuit(b);
-    markServiceEnded(b, 1, `epoch 0 exited before LIVE: ${formatExit(step.exit)}`);
+    const why = `epoch 0 exited before LIVE: ${formatExit(step.exit)}`;
+    if (!startFallback(b, goal, refusal("child_died", why))) markServiceEnded(b, 1, why);
   }
 }
 

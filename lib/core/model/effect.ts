@@ -7,35 +7,38 @@
 import type { AdminAddress, Plan } from "./epoch.ts";
 import type { TimerName } from "./event.ts";
 import type { PeerQuery, Published } from "./peer_observation.ts";
-import type { RolledBackFiles, Substitutes } from "./probation.ts";
+import type { Inputs, Overrides } from "./inputs.ts";
 
 /** Signals sent to Envoy. SIGUSR1 reopens its access logs. SIGTERM makes it exit within a second, without draining. */
 export type ChildSignal = "SIGTERM" | "SIGKILL" | "SIGUSR1" | "SIGCONT";
 
+/** What a preflight checks. */
+export interface PreflightRequest {
+  readonly plan: Inputs;
+  /**
+   * `full` also checks the binary's hot restart version, runs `envoy --mode validate` and checks the addresses. While
+   * nothing serves there is no time for that: `restart` runs only the cheap checks, and `first` adds the base id's.
+   */
+  readonly depth: "first" | "restart" | "full";
+  /** Refuse content that is no longer available. Otherwise the file's current content takes its place. */
+  readonly isExact?: boolean;
+  /** The serving epoch's `hot_restart_version`. The new binary must report the same. */
+  readonly hotRestartVersion?: string;
+  /** The `Plan.referencedFiles` with which this plan has been LIVE. While they are unchanged it needs no validation. */
+  readonly provenWith?: string;
+  /** Set when joining a peer's Envoy. The shared memory is then expected to exist, and only its owner is checked. */
+  readonly joining?: boolean;
+  /** Pass the preflight even if the new epoch could not load all file-based xDS resources. */
+  readonly force?: boolean;
+  /** The `Plan.proof` of the peer's serving epoch. The preflight skips validation if ours matches it. */
+  readonly proven?: string;
+}
+
 /** An action for the runtime to perform. Its result, if it has one, comes back as an event. */
 export type Effect =
-  /**
-   * Read, hash, snapshot and check the bootstrap and binary. Depth `first` runs only the cheap checks, since nothing is
-   * serving yet. Depth `full` also checks the binary and its hot restart version, and runs `envoy --mode validate`.
-   */
-  | Substitutes & {
-    readonly kind: "preflight";
-    readonly attempt: number;
-    readonly depth: "first" | "full";
-    /** The serving epoch's `hot_restart_version`. The new binary must report the same. */
-    readonly hotRestartVersion?: string;
-    /** Hashes of the plans (bootstrap, binary and arguments) that have been LIVE before and need no validation. */
-    readonly provenKeys: readonly string[];
-    /** Set when joining a peer's Envoy. The shared memory is then expected to exist, and only its owner is checked. */
-    readonly joining?: boolean;
-    /** Pass the preflight even if the new epoch could not fetch all resources that the serving epoch has. */
-    readonly force?: true;
-    /**
-     * The fingerprint of the bootstrap and binary that the peer is serving. The preflight skips validation if ours
-     * match it.
-     */
-    readonly proven?: string;
-  }
+  | ({ readonly kind: "preflight"; readonly attempt: number } & PreflightRequest)
+  /** Run a preflight outside any handoff or start. It cancels the previous one of its kind. */
+  | ({ readonly kind: "check_plan" } & PreflightRequest)
   /** Cancel a preflight and kill its processes. */
   | { readonly kind: "cancel_preflight"; readonly attempt: number }
   | {
@@ -46,8 +49,6 @@ export type Effect =
     /** The epoch whose sockets the new one inherits, if there is one. */
     readonly parent?: number;
     readonly terminatesParentAfterMs?: number;
-    /** A running Envoy with the same binary. Its /proc/PID/exe still works if the file has been replaced. */
-    readonly sameBinaryAsPid?: number;
   }
   /**
    * Signal an Envoy. It is identified by the unique id of its spawn (`attempt`) rather than by pid, so that a reused
@@ -124,32 +125,10 @@ export type Effect =
   | { readonly kind: "adopt"; readonly concurrency?: number }
   | { readonly kind: "write_marker"; readonly epoch: number }
   | { readonly kind: "remove_marker" }
-  /** Delete all bootstrap snapshots except those with these digests. */
-  | { readonly kind: "prune_snapshots"; readonly keepDigests: readonly string[] }
-  /**
-   * Keep this Envoy's binary available for a rollback even if its file is replaced. Release those not in `keepDigests`.
-   */
-  | {
-    readonly kind: "keep_binary";
-    readonly attempt: number;
-    readonly digest: string;
-    readonly path: string;
-    readonly keepDigests: readonly string[];
-  }
-  /**
-   * Make the last push or rollback permanent in the binary store. `running` lists the binaries that are running or may
-   * be started again.
-   */
-  | { readonly kind: "keep_links"; readonly running: readonly string[] }
-  /**
-   * Revert the binary store's `current` and `previous` symlinks after a failed push or rollback, unless another tool
-   * has changed them since. `current` then points to `path`. Without a push, revert only if it points to `died`.
-   */
-  | { readonly kind: "undo_links"; readonly why: string; readonly path?: string; readonly died?: string }
-  /** Save the last good bootstrap and binary, which the next supervisor starts instead of rolled-back files. */
-  | Required<Pick<Substitutes, "snapshot" | "binary">> & {
-    readonly kind: "save_last_good";
-    readonly rolledBack: RolledBackFiles;
-  }
+  /** Copy this serving Envoy's binary into the binary store, and delete stored content that is no longer in use. */
+  | { readonly kind: "keep_content"; readonly attempt: number; readonly plan: Plan; readonly version: string }
+  /** Write to the journal, for the next supervisor. */
+  | { readonly kind: "save_overrides"; readonly overrides: Overrides }
+  | { readonly kind: "save_last_good"; readonly plan: Plan }
   | { readonly kind: "set_timer"; readonly name: TimerName; readonly afterMs: number }
   | { readonly kind: "clear_timer"; readonly name: TimerName };

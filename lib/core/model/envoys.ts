@@ -5,39 +5,31 @@
  */
 
 import type { AdminAddress, Epoch, Plan } from "./epoch.ts";
-import type { TriggerSource } from "./event.ts";
 import type { StartCause } from "./fact.ts";
-import type { HandBackRequest, RollbackTarget } from "./probation.ts";
+import type { HandBackRequest } from "./probation.ts";
 import type { Baseline } from "./traffic.ts";
 import type { CutReason, EpochUsage } from "./draining.ts";
+import type { Inputs } from "./inputs.ts";
+import type { RequestOptions, TriggerSource } from "./desired.ts";
 
 /** What a handoff is to do, and who asks for it. */
-export interface HandoffRequest {
+export interface HandoffRequest extends RequestOptions {
   readonly source: TriggerSource;
   readonly requests: readonly string[];
-  readonly when: "always" | "changed";
-  readonly force: boolean;
-  readonly cold?: boolean;
-  /** True if the handoff needed the approval of the fleet's gate. */
-  readonly isGated?: boolean;
-  /** The number of earlier attempts, if this is a retry. */
-  readonly tries: number;
-  readonly rollbackTo?: RollbackTarget;
-  /** See `QueuedTriggers.isReplacement`. */
+  /** It needs no preflight if `isChecked`. */
+  readonly plan: Inputs;
+  /** Set if the pod's other container is to take over instead, with this bootstrap. */
+  readonly handBackTo?: string;
+  /** See `QueuedChange.isReplacement`. */
   readonly isReplacement?: true;
-  /** Set for a plan that has served, and so needs no preflight. */
-  readonly plan?: Plan;
 }
 
 /** A handoff that has started. Ids count up from 1. */
 export interface Handoff extends HandoffRequest {
   readonly id: number;
   readonly beganAtMs: number;
-}
-
-/** Whether epochd started this handoff itself, to restore a plan that has already served. */
-export function isRecoveryHandoff({ source }: Pick<Handoff, "source">): boolean {
-  return source === "recovery" || source === "probation";
+  /** Set once a rollback has made another plan desired. The successor is then not committed. */
+  readonly isCancelled?: true;
 }
 
 /** An Envoy that has closed its listeners: a predecessor or an aborted successor. */
@@ -103,8 +95,8 @@ export interface ColdRestart {
 export interface StartGoal {
   readonly cause: StartCause;
   readonly number: number;
-  /** Undefined at the first start, until the preflight has fixed the binary, bootstrap and arguments to run. */
-  readonly plan: Plan | undefined;
+  /** It needs a preflight unless `isChecked`. */
+  readonly plan: Inputs;
   /** The number of the peer's epoch to succeed. */
   readonly peerEpoch: number | undefined;
   /** Set if that epoch still accepts connections. */
@@ -116,6 +108,8 @@ export interface StartGoal {
   readonly tries: number;
   /** Set after a start that was to inherit the kept sockets has failed. */
   readonly mustBeEpochZero?: true;
+  /** Set once the preflight is repeated, because the binary was no longer at its path. */
+  readonly isRechecked?: true;
   readonly cold?: ColdRestart;
   /** Set if this start is a takeover from the pod's other Envoy container. */
   readonly takeover?: Takeover;
@@ -128,6 +122,8 @@ export interface Takeover {
   readonly handoff: Handoff;
   /** The number of the epoch that was serving in the pod's other container. */
   readonly from: number;
+  /** The failed attempts before this one. */
+  readonly tries: number;
   /** True if the pod's other container is shutting down, so that there is nothing to fall back to. */
   readonly isPeerStopping: boolean;
   /**
@@ -135,7 +131,7 @@ export interface Takeover {
    * rates.
    */
   readonly traffic?: Baseline;
-  /** The bootstrap snapshot that the other container serves again if this takeover is rolled back. */
+  /** The bootstrap that the other container serves again if this takeover is rolled back. */
   readonly handBackTo?: string;
   /** Set if this takeover is itself a rollback, which the other container has asked for. */
   readonly handBack?: HandBackRequest;

@@ -5,6 +5,7 @@
  */
 
 import type { PlanSockets } from "./sockets.ts";
+import type { Inputs } from "./inputs.ts";
 
 /** The address at which epochd reaches Envoy's admin endpoint. A path that starts with `@` is an abstract socket. */
 export type AdminAddress =
@@ -12,12 +13,8 @@ export type AdminAddress =
   /** `epoch` is set for a private admin socket, which leads to that epoch and no other. */
   | { readonly kind: "unix"; readonly path: string; readonly epoch?: number };
 
-/** Everything needed to start an Envoy, fixed at preflight. Starting the same plan again gives the same Envoy. */
-export interface Plan {
-  /** The SHA-256 (hex) of the bootstrap, binary and arguments. Equal keys mean equal plans. */
-  readonly key: string;
-  readonly bootstrapDigest: string;
-  readonly binaryDigest: string;
+/** Inputs that have passed a preflight, with everything needed to start their Envoy. */
+export interface Plan extends Inputs {
   /**
    * The bootstrap's snapshot in the state directory, named by digest, so that Envoy runs exactly what was validated.
    */
@@ -28,14 +25,12 @@ export interface Plan {
    */
   readonly derivedBootstrapPath?: string;
   readonly binaryPath: string;
-  /** Set if the binary is in the binary store, and not at `envoy_path`. */
-  readonly isBinaryStored?: true;
   /** Where users reach the admin of the serving epoch. A port 0 is replaced when the plan is spawned. */
   readonly admin: AdminAddress;
   /** The sockets that epochd binds or keeps for this plan. The core does not read them. */
   readonly sockets?: PlanSockets;
-  /** Identifies the key and the state of the referenced files at the preflight. Absent if those are unknown. */
-  readonly inputs?: string;
+  /** Identifies the state of the files that the bootstrap references. Absent if those are unknown. */
+  readonly referencedFiles?: string;
   /** Set if Envoy gets its listeners by xDS. */
   readonly hasDynamicListeners?: true;
   /** Set if Envoy's overload manager has the action that leaves connections in the accept queue. */
@@ -57,9 +52,9 @@ export interface Plan {
   readonly parentShutdownTimeMs?: number;
 }
 
-/** Returns the file name of the plan's bootstrap snapshot, which is the same in every pod. */
-export function snapshotName({ bootstrapPath }: Plan): string {
-  return bootstrapPath.slice(bootstrapPath.lastIndexOf("/") + 1);
+/** Returns the file name of the snapshot of a bootstrap that was read from `path`. It is the same in every pod. */
+export function snapshotName(digest: string, path: string): string {
+  return digest + (/(?<=[^/])\.[^./]*$/.exec(path)?.[0] ?? "");
 }
 
 /** Returns the digest of a bootstrap from the file name of its snapshot. */
@@ -67,9 +62,9 @@ export function digestOfSnapshot(name: string): string {
   return name.split(".", 1)[0]!;
 }
 
-/** Returns the digest of the plan's bootstrap or binary. */
-export function digestInPlan(plan: Plan, subject: "bootstrap" | "binary"): string {
-  return subject === "bootstrap" ? plan.bootstrapDigest : plan.binaryDigest;
+/** Whether these inputs come with the results of a preflight, so that they can be spawned immediately. */
+export function isChecked(plan: Inputs): plan is Plan {
+  return "bootstrapPath" in plan;
 }
 
 /** The exit status of a process. */

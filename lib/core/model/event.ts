@@ -10,72 +10,11 @@ import type { Vitals } from "./health.ts";
 import type { Refusal } from "./refusal.ts";
 import type { PeerObservation } from "./peer_observation.ts";
 import type { PodSlot } from "./pod_slot.ts";
-import type { RollbackTarget, RolledBackFiles, Substitutes, WatchedFile } from "./probation.ts";
 import type { Traffic } from "./traffic.ts";
 import type { Subscription } from "./xds.ts";
 import type { ObservedEpoch } from "./draining.ts";
-
-/**
- * What requested a new epoch.
- *
- * - `files`: a file that the bootstrap references changed.
- * - `recovery`, `retry`: epochd itself.
- * - `push`: an uploaded binary.
- * - `rollback`: `epochd rollback`.
- * - `slot`: the file that names the pod's serving container, or the shutdown of the pod's other container.
- * - `probation`: the rollback after a failed probation.
- */
-export type TriggerSource =
-  | "signal"
-  | "bootstrap"
-  | "binary"
-  | "files"
-  | "config"
-  | "api"
-  | "push"
-  | "recovery"
-  | "rollback"
-  | "retry"
-  | "slot"
-  | "probation";
-
-/** A request for a new epoch. */
-export interface Trigger {
-  readonly source: TriggerSource;
-  /** The ids of the API requests that wait for the outcome. */
-  readonly requests: readonly string[];
-  /**
-   * `always` starts a new epoch even if nothing changed (SIGHUP, API). `changed` starts one only for different content.
-   */
-  readonly when: "always" | "changed";
-  /** Proceed even if the control plane is unreachable, or the successor lacks resources. */
-  readonly force: boolean;
-  /**
-   * Do a cold restart: drain and stop the serving epoch, then start epoch 0. For changes that cannot be hot restarted.
-   */
-  readonly cold?: boolean;
-  /** What to restore. A rollback waits neither for the gate nor for draining epochs. */
-  readonly rollbackTo?: RollbackTarget;
-  /** Set if the binary store's symlinks were changed for this request. */
-  readonly isBinarySwitch?: boolean;
-  /** Set if an API request only changes settings, and so does not ask for rolled-back files to be applied again. */
-  readonly isSettingsChange?: boolean;
-  /** The `Plan.inputs` that a preflight would find now. Set only for a plain restart that arrives during a handoff. */
-  readonly inputs?: string;
-  /** Make this container (slot) of the pod serve instead of the other one. */
-  readonly takeover?: boolean;
-  /** Wait for the approval of the fleet's gate, if there is one. */
-  readonly isGated?: boolean;
-  /** The fraction (0 to 1) of `jitterMs` to wait. The runtime draws it, since the core has no randomness. */
-  readonly jitter: number;
-}
-
-export type { WatchedFile };
-
-/** The current content of a watched file: its digest, or why it cannot be used. */
-export type Content =
-  | { readonly kind: "usable"; readonly digest: string }
-  | { readonly kind: "unusable"; readonly problem: string };
+import type { Content, Inputs, WatchedFile } from "./inputs.ts";
+import type { ChangeRequest, FilesRead, SavedPlans, TakeoverRequest, WatchMode } from "./desired.ts";
 
 /** The result of requesting /server_info on a new connection. */
 export type IdentityResult =
@@ -168,36 +107,26 @@ export const TIMER_NAMES = [
 /** The name of a timer. */
 export type TimerName = typeof TIMER_NAMES[number];
 
-/**
- * How a file is watched. `mount` polls a file that is itself a bind mount, where replacing the source file is
- * invisible.
- */
-export type WatchMode = "events" | "polling" | "mount";
-
 /** An event without its timestamp. */
 export type EventData =
   | { readonly kind: "start" }
-  | { readonly kind: "trigger"; readonly trigger: Trigger }
-  /** A watched file changed. `jitter` is used for the trigger that may result; see {@link Trigger}. */
+  | { readonly kind: "request"; readonly request: ChangeRequest; readonly files: FilesRead }
+  /** Make this container (slot) of the pod serve instead of the other one. */
+  | { readonly kind: "takeover"; readonly request: TakeoverRequest; readonly files: FilesRead }
+  /**
+   * A file was read, whether or not it is watched. `jitter` is the fraction (0 to 1) of `jitterMs` that its handoff
+   * waits. The runtime draws it, since the core has no randomness.
+   */
   | { readonly kind: "content"; readonly subject: WatchedFile; readonly content: Content; readonly jitter: number }
   /** A file changed that the bootstrap references and that Envoy does not reload by itself. */
   | { readonly kind: "referenced_file_changed"; readonly path: string; readonly jitter: number }
   | { readonly kind: "watch"; readonly subject: WatchedFile; readonly mode: WatchMode; readonly why: string }
-  /** The file is no longer watched, or its path has changed. */
+  /** The file is no longer watched. */
   | { readonly kind: "unwatched"; readonly subject: WatchedFile }
   /** The slot file names which of the pod's two Envoy containers should serve, or none. */
   | { readonly kind: "slot_named"; readonly slot: PodSlot | undefined }
-  /**
-   * The files that the previous supervisor or the pod's other Envoy container rolled back. Before `start`, also what
-   * the first epoch runs instead of the configured files, or (`lastGood`) the plan that it is on probation against.
-   */
-  | {
-    readonly kind: "last_good_found";
-    readonly rolledBack: RolledBackFiles;
-    readonly lastGood?: Plan;
-    readonly firstStart?: Substitutes;
-    readonly fallbackSnapshot?: string;
-  }
+  /** Sent once, before `start`. */
+  | ({ readonly kind: "saved_plans" } & SavedPlans)
   /** The content of the approval file. Sent before `start` if there is a gate, and after each change. */
   | { readonly kind: "approvals"; readonly approvals: Approvals }
   /** The settings have changed. The new ones are passed with this event. */
@@ -214,20 +143,12 @@ export type EventData =
     readonly known?: ValidationShortcut;
     /** Why file-based xDS resources were not checked completely. */
     readonly filesUnchecked?: string;
+    /** Why `plan` has a file's current content instead of the requested one. */
+    readonly unavailable?: string;
   }
-  | {
-    readonly kind: "preflight_refused";
-    readonly attempt: number;
-    readonly refusal: Refusal;
-    /** The digests that were checked, if both files were readable. They are remembered to prevent a retry loop. */
-    readonly checkedDigests?: { readonly bootstrapDigest: string; readonly binaryDigest: string };
-  }
-  /** A background check refused the watched content before its handoff started. This affects only queued triggers. */
-  | {
-    readonly kind: "checked_early";
-    readonly refusal: Refusal;
-    readonly checkedDigests: { readonly bootstrapDigest: string; readonly binaryDigest: string };
-  }
+  | { readonly kind: "preflight_refused"; readonly attempt: number; readonly refusal: Refusal }
+  /** The result of `check_plan`. `refusal` is absent if the plan has passed. */
+  | { readonly kind: "plan_checked"; readonly plan: Inputs; readonly refusal?: Refusal }
   /** `admin` is the Envoy's private admin socket, and `publicAdmin` the address that leads to it after the commit. */
   | {
     readonly kind: "spawned";
@@ -284,9 +205,6 @@ export type EventData =
   | { readonly kind: "drain_result"; readonly attempt: number; readonly ok: boolean; readonly detail: string }
   | { readonly kind: "segment_repaired"; readonly attempt: number; readonly outcome: RepairOutcome }
   | { readonly kind: "marker"; readonly problem: string | undefined }
-  | { readonly kind: "binary_not_kept"; readonly attempt: number; readonly problem: string }
-  /** A switch is still pending if a failed push was reverted to a binary that is on probation. */
-  | { readonly kind: "links_written"; readonly hasPendingSwitch?: boolean }
   | { readonly kind: "handoff_lock"; readonly attempt: number; readonly taken: boolean; readonly problem?: string }
   | { readonly kind: "peers_observed"; readonly sentAtMs: number; readonly observation: PeerObservation }
   | { readonly kind: "published"; readonly problem: string | undefined }

@@ -6,11 +6,13 @@
  */
 
 import type { Exit } from "./epoch.ts";
-import type { TriggerSource, ValidationShortcut, WatchedFile, WatchMode } from "./event.ts";
+import type { ValidationShortcut } from "./event.ts";
 import type { PodSlot } from "./pod_slot.ts";
 import type { ProbationResult } from "./probation.ts";
 import type { Refusal } from "./refusal.ts";
 import type { CutReason } from "./draining.ts";
+import type { WatchedFile } from "./inputs.ts";
+import type { TriggerSource, WaitReason, WatchMode } from "./desired.ts";
 
 /**
  * An Envoy's role. A `child` is not committed yet, and the `newest` epoch is serving. A `predecessor` is draining, and
@@ -29,15 +31,22 @@ export type Fact =
     /** Set if the requests have joined this handoff, which already applies the same files. */
     readonly handoff?: number;
   }
-  | { readonly kind: "last_good_started"; readonly path: string; readonly refusal: Refusal }
+  /** The desired plan has failed at a start, so the last good one is tried. */
+  | { readonly kind: "last_good_started"; readonly refusal: Refusal }
+  /** The previous supervisor has died before a pushed binary finished its probation. */
+  | { readonly kind: "push_undone"; readonly binaryDigest: string }
+  /** The desired content is gone or does not start, so its file is used as it is now. */
+  | { readonly kind: "content_unavailable"; readonly problem: string }
+  /** A rollback needed no handoff of its own, because `epoch` already runs its plan. */
+  | { readonly kind: "request_fulfilled"; readonly requests: readonly string[]; readonly epoch: number }
   | {
     readonly kind: "trigger_deferred";
     /** See `ServiceStatus.nextHandoffCuts`. */
     readonly cuts?: string;
-    readonly reason: "handoff" | "predecessor_drains" | "admin_silent" | "jitter" | "gate";
+    readonly reason: WaitReason;
     readonly waitMs?: number;
   }
-  /** A change waits, because the approval file does not list its bootstrap or is unusable. */
+  /** A bootstrap is not accepted, because the approval file does not list it or is unusable. */
   | { readonly kind: "gate_closed"; readonly why: string; readonly isFileUsable: boolean }
   | {
     readonly kind: "trigger_dropped";
@@ -240,7 +249,8 @@ export type Fact =
   /** No Envoy accepted connections for this long. They were queued on kept sockets, and refused on any others. */
   | { readonly kind: "service_gap"; readonly epoch: number; readonly durationMs: number }
   | { readonly kind: "restart_paused"; readonly waitMs: number; readonly used: number; readonly budget: number }
-  | { readonly kind: "retry_planned"; readonly waitMs: number; readonly tries: number; readonly limit: number }
+  /** `tries` and `limit` are set if the retry counts against `retry_limit`. */
+  | { readonly kind: "retry_planned"; readonly waitMs: number; readonly tries?: number; readonly limit?: number }
   | { readonly kind: "stop_requested"; readonly source: string; readonly times: number }
   | {
     readonly kind: "drain_began";
@@ -258,7 +268,6 @@ export type Fact =
   | { readonly kind: "ready_changed"; readonly ready: boolean; readonly epoch?: number }
   | { readonly kind: "marker_failed"; readonly problem: string }
   | { readonly kind: "marker_restored" }
-  | { readonly kind: "binary_not_kept"; readonly problem: string }
   | { readonly kind: "handoff_lock_awaited"; readonly waitedMs: number }
   | {
     readonly kind: "predecessor_search_began";

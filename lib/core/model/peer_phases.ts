@@ -6,12 +6,13 @@
  */
 
 import type { AdminAddress, Epoch, Exit, Plan } from "./epoch.ts";
-import type { Trigger } from "./event.ts";
 import type { PeerObservation } from "./peer_observation.ts";
 import type { PodSlot } from "./pod_slot.ts";
 import type { Refusal } from "./refusal.ts";
 import type { StartGoal, Takeover } from "./envoys.ts";
 import type { RejectionRecord } from "./xds.ts";
+import type { Inputs } from "./inputs.ts";
+import type { TakeoverRequest } from "./desired.ts";
 
 /** The phase before a cross-pod start, in which the supervisor looks for a peer's epoch to succeed. */
 export interface Joining {
@@ -35,7 +36,7 @@ export interface Joining {
   readonly step:
     | { readonly kind: "locking" }
     | { readonly kind: "looking" }
-    | { readonly kind: "preflight"; readonly beganAtMs: number; readonly seen: PeerObservation }
+    | { readonly kind: "preflight"; readonly plan: Inputs; readonly beganAtMs: number; readonly seen: PeerObservation }
     | { readonly kind: "deciding"; readonly plan: Plan; readonly controlPlane: "unasked" | "there" }
     | {
       readonly kind: "awaiting_control_plane";
@@ -114,17 +115,9 @@ export interface DesiredSlot {
    */
   readonly requested: TakeoverRequest | undefined;
   /** The takeover requests that wait for a poll to show whether this container still serves, oldest first. */
-  readonly unanswered?: readonly { readonly trigger: Trigger; readonly atMs: number }[];
-}
-
-/**
- * An API request that the pod's standby container take over. With `cold`, the serving container stops its Envoy
- * first.
- */
-export interface TakeoverRequest {
-  readonly requests: readonly string[];
-  readonly force: boolean;
-  readonly cold?: boolean;
+  readonly unanswered?: readonly { readonly request: TakeoverRequest; readonly atMs: number }[];
+  /** Why this container's last takeover failed. It is kept for the status until this container serves. */
+  readonly failure?: { readonly refusal: Refusal; readonly atMs: number };
 }
 
 /** The initial value, in which neither of the pod's two containers has been asked to serve. */

@@ -8,9 +8,6 @@ import type { Plan } from "./epoch.ts";
 import type { Refusal } from "./refusal.ts";
 import type { Baseline, ErrorCheck } from "./traffic.ts";
 
-/** A file that epochd can watch for changes. */
-export type WatchedFile = "bootstrap" | "binary";
-
 /** How a probation ended. `unknown` means that there is evidence neither of a failure nor of success. */
 export interface ProbationResult {
   readonly outcome: "passed" | "failed" | "unknown";
@@ -31,7 +28,7 @@ export interface Probation {
   readonly requests: readonly string[];
   /** Set if a cold restart lies between the last good plan and this one, so that a rollback needs one too. */
   readonly needsColdRestart?: true;
-  /** Set if the last good plan ran in the pod's other container: the file name of its bootstrap snapshot. */
+  /** Set if the last good plan ran in the pod's other container: the digest of its bootstrap. */
   readonly handBackTo?: string;
   /** The traffic that the epoch is compared with. */
   readonly baseline?: Baseline;
@@ -39,35 +36,18 @@ export interface Probation {
     /** `errors` is absent if the change was forced. `isExtended` is set while the end waits for evidence. */
     | { readonly kind: "running"; readonly endsAtMs: number; readonly errors?: ErrorCheck; readonly isExtended?: true }
     /** The probation has failed, and the last good plan does not serve yet. */
-    | {
-      readonly kind: "rolling_back";
-      readonly why: string;
-      readonly failedAtMs: number;
-      readonly tries: number;
-      readonly notBeforeMs: number;
-    }
+    | { readonly kind: "rolling_back"; readonly why: string; readonly failedAtMs: number }
     /** `rollbackEpoch` is the epoch that has replaced the failed one. */
     | ProbationResult & { readonly kind: "ended"; readonly endedAtMs: number; readonly rollbackEpoch?: number };
 }
 
-/** A file whose content was rolled back. As long as it has that content, epochd uses the last good one instead. */
+/** The rollback override of the bootstrap, in the form that owner.json has had since 0.3.0. */
 export interface RolledBackFile {
   readonly path: string;
   readonly digest: string;
   readonly refusal: Refusal;
   /** The newest mark of that content's approval at the time of the rollback. */
   readonly mark?: string;
-  /** For a binary: the one to run instead while this supervisor has no last good plan. */
-  readonly lastGood?: BinaryReference;
-}
-
-/** The files whose content was rolled back. */
-export type RolledBackFiles = Readonly<Partial<Record<WatchedFile, RolledBackFile>>>;
-
-/** A binary's digest, and the path from which it has run. The file may have other content by now. */
-export interface BinaryReference {
-  readonly digest: string;
-  readonly path: string;
 }
 
 /** A request that the pod's other container take over again, which rolls back a takeover. */
@@ -81,25 +61,5 @@ export interface HandBackRequest {
   readonly drained?: boolean;
   readonly force?: boolean;
   /** Why the probation failed. */
-  readonly why?: string;
-}
-
-/** What a preflight uses in place of the configured bootstrap and binary. */
-export interface Substitutes {
-  /** The file name of a bootstrap snapshot. */
-  readonly snapshot?: string;
-  readonly binary?: BinaryReference;
-  /** Limits each substitute to the case that the configured file has this digest. */
-  readonly insteadOf?: Readonly<Partial<Record<WatchedFile, string>>>;
-}
-
-/** What a rollback restores. An automatic one and `epochd rollback` differ only in how they choose this. */
-export interface RollbackTarget extends Pick<Substitutes, "binary"> {
-  readonly snapshot: string;
-  /** The digests of the files that are to be undone. Those that differ from the target count as rolled back. */
-  readonly fileDigests: Readonly<Partial<Record<WatchedFile, string>>>;
-  /** Set if the target ran in the pod's other container, which then takes over again with its own binary. */
-  readonly isInOtherSlot?: boolean;
-  /** Why the probation failed. Absent for `epochd rollback`. */
   readonly why?: string;
 }

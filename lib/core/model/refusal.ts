@@ -34,7 +34,6 @@ export type RefusalName =
   | "probation_failed"
   | "push_busy"
   | "push_not_now"
-  | "refused_before"
   | "resource_invalid"
   | "resource_rejected"
   | "rolled_back"

@@ -8,33 +8,31 @@ import type { Refusal, RefusalName } from "./refusal.ts";
 /** How epochd reacts when a handoff is refused. */
 export interface RefusalPolicy {
   /**
-   * When the handoff is tried again without a new trigger.
+   * When the desired plan is tried again without a request.
    *
-   * - `backoff`: with exponential backoff, up to `retry_limit` times.
-   * - `forever`: at the first backoff interval, without a limit.
-   * - `forever_slowly`: every `DISK_RETRY_MS`, without a limit.
+   * - `soon`: the cause usually passes by itself, so the backoff starts short.
+   * - `if_watched`: someone has to fix the cause, which may be outside the file. Only a watched change is retried.
+   * - `steadily`: the attempt has waited itself, so the backoff does not grow.
+   * - `after_disk_delay`: every `DISK_RETRY_MS`.
    * - `on_xds_update`: when the serving epoch next accepts an xDS update.
    */
-  readonly retry: "never" | "backoff" | "forever" | "forever_slowly" | "on_xds_update";
-  /** Whether the bootstrap and binary are recorded as refused, so that a file watch does not start them again. */
-  readonly blamesContent: boolean;
+  readonly retry: "soon" | "if_watched" | "steadily" | "after_disk_delay" | "on_xds_update";
   /**
    * Which check can conclusively detect this kind of failure.
    *
-   * - `content`: it depends on the files alone, so a check made while the change is still queued is final.
+   * - `content`: the serving epoch plays no part, so a check made while the change is still queued counts.
    * - `start`: only starting Envoy reveals it, so a later successful preflight does not clear it.
    * - `preflight`: it depends on the circumstances, so only the handoff's own checks count.
    */
   readonly decidedBy: "content" | "preflight" | "start";
 }
 
-const FAILED: RefusalPolicy = { retry: "never", blamesContent: true, decidedBy: "preflight" };
+const FAILED: RefusalPolicy = { retry: "if_watched", decidedBy: "preflight" };
 const INVALID_CONTENT: RefusalPolicy = { ...FAILED, decidedBy: "content" };
-const TRANSIENT: RefusalPolicy = { ...FAILED, retry: "backoff" };
-const NOT_ATTEMPTED: RefusalPolicy = { ...FAILED, blamesContent: false };
+const TRANSIENT: RefusalPolicy = { ...FAILED, retry: "soon" };
 
 const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
-  // The bootstrap or the binary is wrong wherever it runs.
+  // Envoy rejects the bootstrap, or the binary cannot run.
   binary_not_elf: INVALID_CONTENT,
   binary_not_executable: INVALID_CONTENT,
   binary_wrong_architecture: INVALID_CONTENT,
@@ -55,33 +53,29 @@ const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
   segment_foreign: FAILED,
   segment_missing: FAILED,
   shared_memory_unusable: FAILED,
-  superseded_by_crash: FAILED,
 
   // The change failed, but may work on another attempt.
   address_in_use: TRANSIENT,
   child_died: { ...TRANSIENT, decidedBy: "start" },
   internal_error: TRANSIENT,
   live_timeout: { ...TRANSIENT, decidedBy: "start" },
-  snapshot_failed: { ...TRANSIENT, retry: "forever_slowly" },
+  snapshot_failed: { ...TRANSIENT, retry: "after_disk_delay" },
   spawn_failed: TRANSIENT,
+  superseded_by_crash: TRANSIENT,
   validation_crashed: TRANSIENT,
 
-  // Either the control plane or the new bootstrap may be at fault, for example by a wrong node id or route name. So the
-  // content may be tried again. An aborted successor is not retried automatically,
-  // because it may fail some requests each time.
-  successor_incomplete: { ...FAILED, blamesContent: false },
-  control_plane_silent: { ...FAILED, blamesContent: false },
-  resource_rejected: { ...FAILED, blamesContent: false, retry: "on_xds_update" },
-  // The earlier refusal has already been recorded, and decides about retries.
-  refused_before: { ...FAILED, blamesContent: false },
+  // Either the control plane or the new bootstrap may be at fault, for example by a wrong node id or route name.
+  successor_incomplete: FAILED,
+  control_plane_silent: FAILED,
+  resource_rejected: { ...FAILED, retry: "on_xds_update" },
 
   // The change was not attempted, so nothing is known about it.
-  control_plane_unreachable: { ...NOT_ATTEMPTED, retry: "forever" },
-  gate_closed: { ...NOT_ATTEMPTED, retry: "forever" },
-  handoff_elsewhere: { ...NOT_ATTEMPTED, retry: "backoff" },
-  stopping: NOT_ATTEMPTED,
-  superseded: NOT_ATTEMPTED,
-  unchanged: NOT_ATTEMPTED,
+  control_plane_unreachable: { ...FAILED, retry: "steadily" },
+  handoff_elsewhere: TRANSIENT,
+  gate_closed: FAILED,
+  stopping: FAILED,
+  superseded: FAILED,
+  unchanged: FAILED,
 
   // Errors of API requests, such as a push. Most are returned to the caller before any handoff starts.
   binary_too_large: FAILED,
@@ -105,4 +99,9 @@ const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
 /** Returns the policy for a refusal. An unknown name, read from another version's state files, counts as a failure. */
 export function refusalPolicy({ name }: Refusal): RefusalPolicy {
   return POLICIES[name] ?? FAILED;
+}
+
+/** Whether a refusal has a cause that usually passes by itself, such as a busy port or a full disk. */
+export function isTransient(refusal: Refusal): boolean {
+  return refusalPolicy(refusal).retry !== "if_watched";
 }

@@ -16,40 +16,15 @@ import type { CheckedPredecessor, ColdRestart, DrainingEpoch, Handoff, PendingHa
 import type { Child, Epoch, Exit, Identity, Plan } from "./epoch.ts";
 import type { Health } from "./health.ts";
 import type { GateState } from "./gate.ts";
-import type { Connections, Content, Inventory, TriggerSource, WatchedFile, WatchMode } from "./event.ts";
+import type { Connections, Inventory } from "./event.ts";
 import type { ExitCode } from "./fact.ts";
 import type { QueryCosts } from "./pacing.ts";
 import type { Refusal } from "./refusal.ts";
-import type { Probation, RollbackTarget, RolledBackFiles, Substitutes } from "./probation.ts";
+import type { Probation } from "./probation.ts";
 import type { TrafficHistory } from "./traffic.ts";
 import type { Rejection } from "./xds.ts";
-
-/** Why queued triggers cannot start their handoff yet. */
-export type WaitReason = "handoff" | "predecessor_drains" | "admin_silent" | "jitter" | "gate";
-
-/** The queued triggers, merged into one entry. The handoff reads the latest files when it starts. */
-export interface QueuedTriggers {
-  readonly sources: readonly TriggerSource[];
-  readonly requests: readonly string[];
-  readonly when: "always" | "changed";
-  readonly force: boolean;
-  readonly cold?: boolean;
-  readonly rollbackTo?: RollbackTarget;
-  /** True if every merged trigger needs the approval of the fleet's gate. */
-  readonly isGated?: boolean;
-  /** The last reported reason for waiting at the gate. */
-  readonly whyUnapproved?: string;
-  /** See `Trigger.inputs`. Absent unless every merged trigger has the same. */
-  readonly inputs?: string;
-  /** Set once a slow successor has been killed in favour of these triggers. */
-  readonly isReplacement?: true;
-  readonly sinceMs: number;
-  readonly notBeforeMs: number;
-  /** The wait reason that was last reported, so that each is reported once. */
-  readonly waitReason: WaitReason | undefined;
-  /** When the queued triggers' wait ends, if it is known. */
-  readonly untilMs?: number;
-}
+import type { DesiredState } from "./desired.ts";
+import { type Inputs, mapInputs, NO_CONTENT } from "./inputs.ts";
 
 /** A child between its spawn and the commit. */
 export interface InitialisingChild {
@@ -129,7 +104,7 @@ export type ReplaceStep =
   }
   | InitialisingChild & { readonly before: Inventory | undefined }
   | EndingChild
-  | { readonly kind: "repairing"; readonly attempt: number; readonly plan: Plan; readonly refusal: Refusal };
+  | { readonly kind: "repairing"; readonly attempt: number; readonly refusal: Refusal };
 
 /** The steps of the `stopping` phase. */
 export type StopStep =
@@ -196,29 +171,8 @@ export interface Stopping {
   readonly step: StopStep;
 }
 
-/** A refused change, remembered so that the same content is not retried in a loop. */
-export interface RefusedContent {
-  readonly refusal: Refusal;
-  readonly bootstrapDigest: string | undefined;
-  readonly binaryDigest: string | undefined;
-  readonly atMs: number;
-  readonly tries: number;
-  /** Set if the first start has fallen back to the last good bootstrap. */
-  readonly isAtStart?: true;
-}
-
-/**
- * A push or rollback of the Envoy binary that has changed the binary store's `current` and `previous` symlinks.
- * `requested`: its epoch is not LIVE yet. `settling`: link writes are in progress, and no preflight may read the links
- * until they finish.
- */
-export type BinarySwitch =
-  | { readonly kind: "requested"; readonly request: string }
-  | { readonly kind: "on_probation" }
-  | { readonly kind: "settling"; readonly writes: number };
-
 /** The complete state of one service between two events. */
-export interface State extends TriggerState, ProbationState, DrainState, RecoveryState, ServingState, PeerState {
+export interface State extends DesiredState, ProbationState, DrainState, RecoveryState, ServingState, PeerState {
   readonly phase: Phase;
   /**
    * The last attempt id and (`handoffs`) the last handoff id. An attempt id identifies one spawn or request, and is
@@ -233,44 +187,14 @@ export interface State extends TriggerState, ProbationState, DrainState, Recover
   readonly gate?: GateState;
 }
 
-/** Owned by triggers/: the watched files, and the changes that are queued or were refused. */
-export interface TriggerState {
-  readonly pending?: QueuedTriggers;
-  /** The handoff that the `retry` timer will start again. */
-  readonly retry?: { readonly when: "always" | "changed"; readonly tries: number; readonly isGated?: boolean };
-  readonly debouncing?: { readonly jitter: number; readonly subject: WatchedFile | "files" };
-  readonly seen: Readonly<Partial<Record<WatchedFile, Content>>>;
-  readonly seenChangedAtMs: number;
-  /** When a file that the bootstrap references last changed. An epoch spawned earlier has not read that change. */
-  readonly filesChangedAtMs: number;
-  readonly watch: Readonly<Partial<Record<WatchedFile, WatchMode>>>;
-  /** The result of a background check that refused the watched content. It is cleared when the content changes. */
-  readonly earlyRefusal?: {
-    readonly refusal: Refusal;
-    readonly bootstrapDigest: string;
-    readonly binaryDigest: string;
-  };
-  /** Refused changes, newest first, at most `MAX_REFUSED`. */
-  readonly refused: readonly RefusedContent[];
-  /** When a requested epoch last became LIVE. Earlier refusals are obsolete. */
-  readonly requestedLiveAtMs: number;
-  readonly desiredSlot: DesiredSlot;
-}
-
 /** Owned by probation/: the probation of the newest change, and what a rollback needs. */
 export interface ProbationState {
   /** The newest plan whose probation is over and did not fail, or else the first one. Undefined until an epoch serves. */
-  readonly lastGood?: Plan;
+  readonly lastGood?: Inputs;
   readonly probation?: Probation;
-  readonly rolledBack: RolledBackFiles;
   readonly handBack?: PendingHandBack;
-  readonly switched?: BinarySwitch;
   /** The serving epoch's recent traffic, with which its successor's is compared. */
   readonly traffic?: TrafficHistory;
-  /** What the first start uses instead of the configured bootstrap and binary. */
-  readonly firstStart?: Substitutes;
-  /** The snapshot of the last good bootstrap, which the first start falls back to if the configured one is refused. */
-  readonly fallbackSnapshot?: string;
 }
 
 /** Owned by drain/: the Envoys that no longer serve. */
@@ -320,6 +244,7 @@ export interface PeerState {
   readonly publishProblem?: string;
   /** This pod's last serving epoch, while it takes over again from the stopping pod that had replaced it. */
   readonly resumedEpoch?: Epoch;
+  readonly desiredSlot: DesiredSlot;
 }
 
 /** The last polled listeners, clusters and xDS subscriptions of the epoch identified by `attempt`. */
@@ -354,13 +279,14 @@ export const initialState: State = {
   handoffs: 0,
   refusals: 0,
   queryCosts: {},
-  seen: {},
+  accepted: mapInputs(() => NO_CONTENT),
+  overrides: {},
+  observed: {},
   seenChangedAtMs: 0,
   filesChangedAtMs: 0,
   watch: {},
-  refused: [],
-  requestedLiveAtMs: 0,
-  rolledBack: {},
+  requests: [],
+  notBeforeMs: 0,
   crashesAtMs: [],
   revivals: 0,
   draining: [],

@@ -13,18 +13,18 @@ import type { Phase, ReplaceStep, StartStep, State, StopStep } from "./state.ts"
 export function allowedTimers(state: State): readonly TimerName[] {
   const { phase, draining } = state;
   return [
-    ...timersAllowedForTriggers(state),
+    ...timersAllowedForChanges(state),
     ...timersIf(draining.length > 0, "drain_poll"),
     ...timersAllowedInPhase(phase),
   ];
 }
 
-function timersAllowedForTriggers({ debouncing, pending, retry, probation }: State): readonly TimerName[] {
+function timersAllowedForChanges({ debouncing, queued, failure, probation }: State): readonly TimerName[] {
   return [
     ...timersIf(debouncing !== undefined, "debounce", "debounce_max"),
-    ...timersIf(pending !== undefined, "jitter"),
-    ...timersIf(retry !== undefined, "retry"),
-    ...timersIf(probation !== undefined && probation.step.kind !== "ended", "probation"),
+    ...timersIf(queued !== undefined, "jitter"),
+    ...timersIf(failure?.retry?.kind === "timer", "retry"),
+    ...timersIf(probation?.step.kind === "running", "probation"),
   ];
 }
 

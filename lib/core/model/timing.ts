@@ -52,13 +52,16 @@ export const REVIVAL_TRIES = 3;
 export const FINAL_SAMPLE_AGE_MS = 1_000;
 /** How long, in addition to `watchdog`, the end of a probation waits for a sample or for the outcome of a stall. */
 export const PROBATION_EXTENSION_MS = 30_000;
-/** Attempts to roll back a failed probation by a handoff. */
+/** The successors that the rollback of a failed probation may start, if `retry_limit` allows fewer. */
 export const ROLLBACK_TRIES = 5;
 /** How long a pod's other container has to begin a hand-back. This covers the backoffs between `ROLLBACK_TRIES`. */
 export const HAND_BACK_WAIT_MS = 10_000;
 
 /** Interval between attempts of a change that could not be written to the state directory. */
 export const DISK_RETRY_MS = 10_000;
+
+/** Upper limit of the backoff between attempts of a change. */
+export const RETRY_MAX_MS = 180_000;
 
 /** Initial restart backoff, about the duration of a cold start (170 to 290 ms). */
 const BACKOFF_FIRST_MS = 200;

@@ -13,8 +13,10 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { Event } from "../model/event.ts";
 import { KILL_AFTER_MS } from "../model/timing.ts";
 import { refusal } from "../model/refusal.ts";
-import { beginJoining, substitutesForJoin } from "./joining.ts";
+import { beginJoining } from "./joining.ts";
 import { failTakeoverAndReturnToStandby } from "../coordination/takeover.ts";
+import { buildPreflightPassedFact } from "../envoys/initialising.ts";
+import { onPreflightPassed } from "../probation/rollback.ts";
 
 /**
  * Starts a takeover by cold restart with a preflight. The pod's serving container is not asked to stop its Envoy until
@@ -24,22 +26,13 @@ export function beginTakeoverByColdRestart(
   b: StepBuilder,
   phase: StandingBy,
   takeover: Takeover,
-  seen: PeerObservation,
 ): void {
   const attempt = b.allocateAttemptId();
   const check = { kind: "running", attempt, seenAtMs: b.state.seenChangedAtMs } as const;
   b.setPhase({ ...phase, check, cold: { takeover, plan: undefined, sinceMs: b.nowMs } });
-  const force = takeover.handoff.force ? { force: true } as const : {};
+  const { plan, force } = takeover.handoff;
   // A cold restart does not need the peer's settings or hot restart version.
-  b.addEffects({ kind: "adopt" }, {
-    kind: "preflight",
-    attempt,
-    depth: "full",
-    provenKeys: [],
-    joining: true,
-    ...substitutesForJoin(b, takeover, seen),
-    ...force,
-  });
+  b.addEffects({ kind: "adopt" }, { kind: "preflight", attempt, plan, depth: "full", joining: true, force });
 }
 
 /** Handles the preflight result of a takeover by cold restart. */
@@ -55,13 +48,13 @@ export function onColdRestartTakeoverPreflightResult(
     b.set({ refusals: b.state.refusals + 1 });
     return failTakeoverAndReturnToStandby(b, takeover, event.refusal);
   }
-  const { plan, cached, filesUnchecked } = event;
-  const { bootstrapDigest, binaryDigest } = plan;
+  const { plan } = event;
+  onPreflightPassed(b, takeover.handoff.plan, event);
   const { handoff: { id, requests }, from } = takeover;
   const { preDrainDelayMs, drainTimeMs } = b.settings;
   const timeoutMs = preDrainDelayMs + drainTimeMs;
   b.report(
-    { kind: "preflight_passed", cached, filesUnchecked, tookMs, bootstrapDigest, binaryDigest },
+    buildPreflightPassedFact(event, tookMs),
     { kind: "cold_restart", handoff: id, epoch: from, connections: undefined, timeoutMs, requests },
   );
   b.setPhase({

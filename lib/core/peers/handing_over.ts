@@ -35,8 +35,8 @@ import { readyEpoch } from "../status/readiness.ts";
 import { isReplaceablePod } from "../model/settings.ts";
 import { refusal } from "../model/refusal.ts";
 import { isQuit, markServiceEnded, resumeShutdown, stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
-import { dropQueuedTriggers, recheckWatchedFiles } from "../triggers/triggers.ts";
-import { markSlotFileHandled } from "../triggers/desired_slot.ts";
+import { dropQueuedChange } from "../desired/queue.ts";
+import { markSlotFileHandled } from "../coordination/desired_slot.ts";
 
 /** Enters the `handing_over` phase, because a peer has started a successor of `epoch`. */
 export function enterHandingOver(
@@ -44,11 +44,11 @@ export function enterHandingOver(
   { epoch, stop, hasClosedListeners = false }: Extract<PhaseChange, { kind: "hand_over" }>,
 ): void {
   const to = epoch.number + 1;
-  dropQueuedTriggers(
+  dropQueuedChange(
     b,
     refusal("superseded", `epoch ${to} of another supervisor is taking over from epoch ${epoch.number}`),
   );
-  b.set({ retry: undefined, stopDrainsAtMs: stop && b.state.stopDrainsAtMs });
+  b.set({ stopDrainsAtMs: stop && b.state.stopDrainsAtMs });
   b.report({ kind: "successor_attached", epoch: epoch.number, to });
   b.setPhase({
     kind: "handing_over",
@@ -122,8 +122,6 @@ function resumeAfterSuccessorVanished(b: StepBuilder, phase: HandingOver): void 
     return reviveOwnDrainingEpoch(b, epoch, b.nowMs);
   }
   enterServing(b, { epoch });
-  // The vanished successor may have been applying an edit that our epoch does not have.
-  recheckWatchedFiles(b);
 }
 
 /**
@@ -182,7 +180,7 @@ export function handleSuperseded(b: StepBuilder, phase: Superseded, event: Event
   }
   if (!phase.verified) {
     b.report({ kind: "superseded", epoch: epoch.number, successor: epoch.number + 1, policy: supersededPolicy(b) });
-    dropQueuedTriggers(b, refusal("superseded", `epoch ${epoch.number + 1} of another supervisor is serving`));
+    dropQueuedChange(b, refusal("superseded", `epoch ${epoch.number + 1} of another supervisor is serving`));
   }
   // The new pod becomes Ready only after our last epoch has exited.
   const drainedAtMs = hasOwnPredecessor(b.state) ? undefined : phase.drainedAtMs ?? b.nowMs;

@@ -8,10 +8,10 @@
 import type { Event, Inventory } from "../model/event.ts";
 import { pacedDelayMs } from "../model/pacing.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { type Plan, snapshotName } from "../model/epoch.ts";
+import { digestOfSnapshot, type Plan } from "../model/epoch.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import type { Joining } from "../model/peer_phases.ts";
-import type { StartGoal, Takeover } from "../model/envoys.ts";
+import type { StartGoal } from "../model/envoys.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import {
   CONTROL_PLANE_POLL_MS,
@@ -31,9 +31,11 @@ import { markServiceEnded } from "../lifecycle/shutdown.ts";
 import { failTakeoverAndReturnToStandby } from "../coordination/takeover.ts";
 import { findPeerRejections, rejectionRefusal } from "../envoys/rejections.ts";
 import { acceptingEpochs, isServingPeerStopping } from "../envoys/running.ts";
-import type { Substitutes } from "../model/probation.ts";
 import { learnRolledBackBootstrap } from "../probation/hand_back.ts";
-import { substitutesForRolledBackFiles, withLastGoodBinary } from "../probation/last_good.ts";
+import { type Inputs, toInputs } from "../model/inputs.ts";
+import { buildPreflightPassedFact } from "../envoys/initialising.ts";
+import { chooseFallback, choosePlanForStart } from "../desired/start.ts";
+import { onPreflightPassed } from "../probation/rollback.ts";
 
 type StepOf<K extends Joining["step"]["kind"]> = Extract<Joining["step"], { kind: K }>;
 
@@ -110,12 +112,16 @@ function onPreflightResult(b: StepBuilder, phase: Joining, step: StepOf<"preflig
   if (event.kind === "preflight_refused") {
     const { refusal: why } = event;
     b.report({ kind: "preflight_refused", refusal: why, tookMs });
+    // A roll must stall on a bad plan, but a pod that is being deleted stops serving in any case.
+    const mayFallBack = phase.takeover === undefined && isServingPeerStopping(step.seen);
+    const fallback = mayFallBack ? chooseFallback(b, step.plan, why) : undefined;
+    if (fallback !== undefined) return adoptSettingsAndPreflight(b, phase, step.seen, fallback);
     return failJoin(b, phase, 3, `${why.name}: ${why.detail}`, why);
   }
   if (event.kind !== "preflight_passed") return;
-  const { plan, cached, known, filesUnchecked } = event;
-  const { bootstrapDigest, binaryDigest } = plan;
-  b.report({ kind: "preflight_passed", cached, known, filesUnchecked, tookMs, bootstrapDigest, binaryDigest });
+  const { plan } = event;
+  b.report(buildPreflightPassedFact(event, tookMs));
+  onPreflightPassed(b, step.plan, event);
   const next = { kind: "deciding", plan, controlPlane: "unasked" } as const;
   const now: Joining = { ...phase, sinceMs: b.nowMs, step: next };
   b.setPhase(now);
@@ -197,7 +203,8 @@ function decideStartFromFirstPeerPoll(b: StepBuilder, phase: Joining, seen: Peer
   if (b.settings.slot !== undefined && takeover === undefined && isServed) {
     return b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs });
   }
-  adoptSettingsAndPreflight(b, { ...phase, restartGoal: undefined }, seen);
+  const plan = takeover?.handoff.plan ?? choosePlanForStart(b, findServedBootstrap(b, seen));
+  adoptSettingsAndPreflight(b, { ...phase, restartGoal: undefined }, seen, plan);
 }
 
 /**
@@ -215,53 +222,31 @@ function isReplacedByLivePod(seen: PeerObservation): boolean {
  */
 function startWithoutPeer(b: StepBuilder, { takeover, gapSinceMs }: Joining, { owner }: PeerObservation): void {
   b.addEffects({ kind: "adopt" });
-  const snapshot = takeover?.handBack?.snapshot ?? owner?.slot?.fallback ?? owner?.slot?.bootstrap;
-  beginFirstStart(b, { takeover, gapSinceMs, snapshot: b.settings.slot && snapshot });
+  const snapshot = b.settings.slot && (takeover?.handBack?.snapshot ?? owner?.slot?.fallback ?? owner?.slot?.bootstrap);
+  beginFirstStart(b, { takeover, gapSinceMs, bootstrap: snapshot && digestOfSnapshot(snapshot) });
 }
 
 /** Adopts the peer's concurrency, which must be equal in all epochs, and requests the preflight. */
-function adoptSettingsAndPreflight(b: StepBuilder, phase: Joining, seen: PeerObservation): void {
+function adoptSettingsAndPreflight(b: StepBuilder, phase: Joining, seen: PeerObservation, plan: Inputs): void {
   const { identity } = seen;
   const owner = seen.sameBoot === true ? seen.owner : undefined;
   const concurrency = identity?.concurrency ?? owner?.concurrency;
   if (concurrency !== undefined) b.addEffects({ kind: "adopt", concurrency });
   const { attempt } = phase;
-  b.setPhase({ ...phase, adopted: concurrency, step: { kind: "preflight", beganAtMs: b.nowMs, seen } });
+  b.setPhase({ ...phase, adopted: concurrency, step: { kind: "preflight", plan, beganAtMs: b.nowMs, seen } });
   const { hotRestartVersion } = identity ?? {};
   // Trust the configuration fingerprint in owner.json only if the admin endpoint confirms that this epoch is serving.
   const proven = decideJoin(seen)?.by === "admin" && owner?.epoch === identity?.epoch ? owner?.proof : undefined;
-  const { takeover } = phase;
-  b.addEffects({
-    kind: "preflight",
-    attempt,
-    depth: "full",
-    provenKeys: [],
-    joining: true,
-    ...substitutesForJoin(b, takeover, seen),
-    ...(takeover?.handoff.force ? { force: true } : {}),
-    hotRestartVersion,
-    proven,
-  });
+  const force = phase.takeover?.handoff.force || undefined;
+  b.addEffects({ kind: "preflight", attempt, plan, depth: "full", joining: true, force, hotRestartVersion, proven });
 }
 
-/**
- * Chooses the bootstrap of a container that succeeds the pod's other one. A requested takeover uses the current file,
- * unless that was rolled back. A failover, or a takeover from a container that is shutting down, keeps that container's.
- */
-export function substitutesForJoin(
-  b: StepBuilder,
-  takeover: Takeover | undefined,
-  seen: PeerObservation,
-): Substitutes | undefined {
-  const { resumedEpoch } = b.state;
-  // The bootstrap file may still hold the change that is being rolled back, because kubelet updates it with a delay.
-  if (resumedEpoch !== undefined) return withLastGoodBinary(b.state, { snapshot: snapshotName(resumedEpoch.plan) });
-  const other = b.settings.slot && seen.owner?.slot;
-  if (takeover?.isPeerStopping === false && takeover.handBack === undefined) {
-    return substitutesForRolledBackFiles(b.state, { snapshot: other?.lastGood ?? other?.bootstrap });
-  }
-  const snapshot = takeover?.handBack?.snapshot ?? (takeover ? undefined : other?.fallback) ?? other?.bootstrap;
-  return withLastGoodBinary(b.state, snapshot === undefined ? b.state.firstStart : { snapshot });
+/** Returns the bootstrap that has served here before, if this start is to continue with that instead of the file. */
+function findServedBootstrap({ state: { resumedEpoch }, settings }: StepBuilder, { owner }: PeerObservation) {
+  // The file may still hold the change that is being rolled back, because kubelet updates it with a delay.
+  if (resumedEpoch !== undefined) return resumedEpoch.plan.bootstrap;
+  const other = settings.slot && owner?.slot;
+  return other && digestOfSnapshot(other.fallback ?? other.bootstrap);
 }
 
 function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, seen: PeerObservation): void {
@@ -287,7 +272,7 @@ function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"decid
   const hasNewConcurrency = seen.identity?.concurrency !== undefined && seen.identity.concurrency !== phase.adopted;
   // Repeat the preflight with the peer's concurrency. Without owner.json, its admin address was unknown until the
   // bootstrap was read.
-  if (hasNewConcurrency) return adoptSettingsAndPreflight(b, phase, seen);
+  if (hasNewConcurrency) return adoptSettingsAndPreflight(b, phase, seen, toInputs(plan));
   const owner = seen.sameBoot === true ? seen.owner : undefined;
   const isPeerStopping = isServingPeerStopping(seen);
   // Without a record, the peer's epoch is known to be static, or was not started by epochd.

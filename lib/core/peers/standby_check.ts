@@ -9,7 +9,7 @@ import { type StandbyCheck, standbyPreflightAttempt, type StandingBy } from "../
 import type { Refusal } from "../model/refusal.ts";
 import type { PodSlot } from "../model/pod_slot.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { withLastGoodBinary } from "../probation/last_good.ts";
+import { observedInputs, previewPlan } from "../desired/plans.ts";
 
 /**
  * Whether a preflight is due: the content has changed, or a failed one should be repeated. A full disk or a missing
@@ -45,10 +45,9 @@ export function beginStandbyPreflight(b: StepBuilder, phase: StandingBy): void {
     kind: "preflight",
     attempt,
     depth: "full",
-    provenKeys: [],
+    plan: previewPlan(b.state, observedInputs(b.state.observed, b.settings)),
     joining: true,
     hotRestartVersion,
-    ...withLastGoodBinary(b.state),
   });
 }
 

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Event, TriggerSource } from "../model/event.ts";
+import type { Event } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Owner, OwnerSlot, PeerObservation } from "../model/peer_observation.ts";
 import {
@@ -16,12 +16,6 @@ import {
 } from "../model/peer_phases.ts";
 import type { Takeover } from "../model/envoys.ts";
 import { backoffMs, ROLLBACK_TRIES, SLOT_PRECEDENCE_MS, STANDBY_POLL_MS } from "../model/timing.ts";
-import {
-  containerPreferredToStartEnvoy,
-  isRequestedBySlotFile,
-  markSlotFileHandled,
-  settleSlotRequestAfterOtherEnvoyDied,
-} from "../triggers/desired_slot.ts";
 import {
   beginTakeoverByColdRestart,
   onColdRestartTakeoverPreflightResult,
@@ -40,6 +34,17 @@ import { acceptingEpochs, listPredecessors } from "../envoys/running.ts";
 import { finishHandBack, learnRolledBackBootstrap } from "../probation/hand_back.ts";
 import { reviveOwnDrainingEpoch } from "../lifecycle/recovery.ts";
 import type { PodSlot } from "../model/pod_slot.ts";
+import {
+  containerPreferredToStartEnvoy,
+  isRequestedBySlotFile,
+  markSlotFileHandled,
+  settleSlotRequestAfterOtherEnvoyDied,
+} from "../coordination/desired_slot.ts";
+import { acceptObservedInputs } from "../desired/requests.ts";
+import { choosePlanForStart } from "../desired/start.ts";
+import { desiredPlan } from "../model/inputs.ts";
+import { digestOfSnapshot } from "../model/epoch.ts";
+import type { TakeoverRequest, TriggerSource } from "../model/desired.ts";
 
 /** Enters the `standing_by` phase. The second argument is omitted when the supervisor has just started. */
 export function enterStandingBy(b: StepBuilder, entry: Partial<StandbyEntry> = {}): void {
@@ -144,7 +149,8 @@ function findTakeoverCause(
   other: OwnerSlot | undefined,
 ): TakeoverCause | undefined {
   const { requested } = b.state.desiredSlot;
-  const { traffic, lastGood: handBackTo, handBack } = other ?? {};
+  const { traffic, lastGood, handBack } = other ?? {};
+  const handBackTo = lastGood && digestOfSnapshot(lastGood);
   const isStopping = other !== undefined && owner?.isStopping === true;
   // Back off after a failed takeover. An immediate retry would fail again, and delay a shutdown of the other container.
   const mayTry = misses === 0 || b.nowMs - sinceMs >= backoffMs(misses);
@@ -199,11 +205,8 @@ function startEnvoyFromStandbyWhenDue(
   else reviveOwnDrainingEpoch(b, own, gapSinceMs ?? b.nowMs);
 }
 
-type TakeoverCause = Omit<Takeover, "handoff" | "from"> & {
+type TakeoverCause = Omit<Takeover, "handoff" | "from" | "tries"> & TakeoverRequest & {
   readonly source: TriggerSource;
-  readonly requests: readonly string[];
-  readonly force: boolean;
-  readonly cold?: boolean;
 };
 
 function beginTakeover(
@@ -216,12 +219,19 @@ function beginTakeover(
   cancelStandbyPreflight(b, phase);
   b.set({ desiredSlot: { ...b.state.desiredSlot, requested: undefined } });
   const { source, requests } = asked;
-  const handoff = b.createHandoff({ ...asked, when: "always", tries: phase.misses });
+  // A requested takeover applies the files. One that only replaces the other container keeps its bootstrap.
+  const snapshot = handBack?.snapshot ?? (isPeerStopping ? seen.owner?.slot?.bootstrap : undefined);
+  acceptObservedInputs(b);
+  const plan = choosePlanForStart(
+    b,
+    snapshot === undefined ? desiredPlan(b.state).bootstrap : digestOfSnapshot(snapshot),
+  );
+  const handoff = b.createHandoff({ ...asked, plan });
   const from = phase.epoch ?? 0;
-  const takeover = { handoff, from, isPeerStopping, traffic, handBackTo, handBack };
+  const takeover = { handoff, from, tries: phase.misses, isPeerStopping, traffic, handBackTo, handBack };
   const to = asked.cold ? 0 : from + 1;
   const slot = b.settings.slot;
   b.report({ kind: "handoff_began", handoff: handoff.id, from, to, source, requests, slot, why: handBack?.why });
-  if (asked.cold) beginTakeoverByColdRestart(b, phase, takeover, seen);
+  if (asked.cold) beginTakeoverByColdRestart(b, phase, takeover);
   else beginJoining(b, 0, { takeover });
 }

@@ -5,48 +5,62 @@
  * @module
  */
 
-import type { HandoffRequest, PendingHandBack } from "../model/envoys.ts";
+import type { Handoff, PendingHandBack } from "../model/envoys.ts";
 import { digestOfSnapshot, type Epoch, snapshotName } from "../model/epoch.ts";
 import type { Owner, OwnerSlot, PeerObservation } from "../model/peer_observation.ts";
-import type { RollbackTarget, RolledBackFile } from "../model/probation.ts";
+import type { RolledBackFile } from "../model/probation.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { HAND_BACK_WAIT_MS } from "../model/timing.ts";
-import {
-  buildAutomaticRollback,
-  findFileToBlock,
-  finishRollback,
-  handBackSnapshot,
-  isRollbackPossible,
-} from "./rollback.ts";
+import { findHandBackBootstrap, finishRollback, isRollbackPossible } from "./rollback.ts";
 import { listPredecessors } from "../envoys/running.ts";
 import { updateDrainingEpoch } from "../drain/draining.ts";
+import { ROLLED_BACK_ON_REQUEST } from "../desired/requests.ts";
+import { adoptBootstrapOverride } from "../desired/start.ts";
+import { findLatestMark } from "../model/gate.ts";
+import { observedInputs } from "../desired/plans.ts";
 
 /** Whether the other container is to serve next if the serving Envoy dies now. */
 export function isCrashHandedBack({ state, settings }: StepBuilder): boolean {
-  return state.handBack !== undefined || handBackSnapshot(state, settings) !== undefined;
+  return state.handBack !== undefined || findHandBackBootstrap(state, settings) !== undefined;
 }
 
 /** Asks the other container to take over, if the failed probation is that of a takeover. */
 export function handBackAfterFailedProbation(b: StepBuilder, epoch: Epoch): void {
-  const request = b.state.handBack === undefined ? buildAutomaticRollback(b) : undefined;
-  if (request?.rollbackTo?.isInOtherSlot) beginHandBack(b, epoch, request, request.rollbackTo);
+  const { probation, handBack } = b.state;
+  const bootstrap = findHandBackBootstrap(b.state, b.settings);
+  if (probation?.step.kind !== "rolling_back" || handBack !== undefined || bootstrap === undefined) return;
+  const { plan, needsColdRestart: cold } = probation;
+  beginHandBack(b, epoch, b.createHandoff({ source: "probation", requests: [], plan, cold }), bootstrap);
 }
 
-/** Asks the other container to take over from `epoch`, and to restore `target`. */
-export function beginHandBack(b: StepBuilder, { number }: Epoch, asked: HandoffRequest, target: RollbackTarget): void {
-  const { requests, cold, force } = asked;
-  const { snapshot, why } = target;
+/** Asks the other container to take over from `epoch`, and to serve `bootstrap`. */
+export function beginHandBack(b: StepBuilder, { number }: Epoch, handoff: Handoff, bootstrap: string): void {
+  const { state: { probation, gate }, settings: { envoyConfig: path } } = b;
+  const { requests, cold, force, plan } = handoff;
+  const why = handoff.source === "probation" && probation?.step.kind === "rolling_back"
+    ? probation.step.why
+    : undefined;
   const source = why === undefined ? "rollback" : "probation";
-  const file = findFileToBlock(b, "bootstrap", digestOfSnapshot(snapshot), target);
+  const digest = why === undefined ? observedInputs(b.state.observed, b.settings).bootstrap : plan.bootstrap;
+  const reason = why === undefined ? ROLLED_BACK_ON_REQUEST : refusal("probation_failed", why);
+  const file = digest === bootstrap ? undefined : { path, digest, refusal: reason, mark: findLatestMark(gate, digest) };
   // The failed plan may itself have run in place of a rolled-back file.
-  const rolledBack = why === undefined ? file : b.state.rolledBack.bootstrap ?? file;
-  const handoff = b.createHandoff(asked);
-  const request = { source, snapshot, rolledBack, drained: cold, force: force || undefined, why } as const;
-  b.set({ handBack: { handoff, from: number, request }, retry: undefined });
+  const rolledBack = why === undefined ? file : findRolledBackFile(b.state, b.settings) ?? file;
+  const snapshot = snapshotName(bootstrap, path);
+  const request = { source, snapshot, rolledBack, drained: cold || undefined, force: force || undefined, why } as const;
+  b.set({ handBack: { handoff, from: number, request } });
   b.report({ kind: "hand_back_requested", handoff: handoff.id, epoch: number, source, requests });
+}
+
+function findRolledBackFile(
+  { overrides: { bootstrap } }: State,
+  { envoyConfig }: Settings,
+): RolledBackFile | undefined {
+  if (bootstrap?.kind !== "rollback") return undefined;
+  return { path: envoyConfig, digest: bootstrap.accepted, refusal: bootstrap.refusal, mark: bootstrap.mark };
 }
 
 /** Completes the hand-back, because the other container has published `owner`. */
@@ -102,12 +116,13 @@ export function buildRollbackFieldsForOwnerFile(
   state: State,
   settings: Settings,
 ): Pick<OwnerSlot, "lastGood" | "rolledBack" | "fallback" | "handBack"> {
-  const { lastGood, probation, rolledBack, handBack } = state;
+  const { lastGood, probation, handBack } = state;
+  const toName = (digest: string | undefined) => digest && snapshotName(digest, settings.envoyConfig);
   const isOnTakeoverProbation = probation?.handBackTo !== undefined && probation.step.kind !== "ended";
   return {
-    lastGood: isOnTakeoverProbation ? undefined : lastGood && snapshotName(lastGood),
-    rolledBack: rolledBack.bootstrap,
-    fallback: handBack?.request.snapshot ?? handBackSnapshot(state, settings),
+    lastGood: isOnTakeoverProbation ? undefined : toName(lastGood?.bootstrap),
+    rolledBack: findRolledBackFile(state, settings),
+    fallback: handBack?.request.snapshot ?? toName(findHandBackBootstrap(state, settings)),
     handBack: handBack?.request,
   };
 }
@@ -116,12 +131,6 @@ export function buildRollbackFieldsForOwnerFile(
 export function learnRolledBackBootstrap(b: StepBuilder, { owner }: PeerObservation): void {
   const { slot } = b.settings;
   if (slot === undefined || owner?.slot === undefined || owner.slot.name === slot) return;
-  adoptRolledBackBootstrap(b, owner.slot.rolledBack);
-}
-
-/** Replaces the record of a rolled-back bootstrap with the other container's, unless the file has changed since. */
-export function adoptRolledBackBootstrap(b: StepBuilder, file: RolledBackFile | undefined): void {
-  const { seen, rolledBack: { bootstrap: _, ...others } } = b.state;
-  const isChanged = seen.bootstrap?.kind === "usable" && seen.bootstrap.digest !== file?.digest;
-  b.set({ rolledBack: file === undefined || isChanged ? others : { ...others, bootstrap: file } });
+  const { rolledBack, lastGood, bootstrap } = owner.slot;
+  adoptBootstrapOverride(b, rolledBack, digestOfSnapshot(lastGood ?? bootstrap));
 }

@@ -18,16 +18,12 @@ import { getHealth, isAdminSilent, isHung, mayBeHung } from "../envoys/health.ts
 import { currentServingEpoch, watchedEpoch } from "../envoys/running.ts";
 import { addSample, beginErrorCheck, concludeErrorCheck, findFailure, isFailureLikely } from "./error_check.ts";
 import { failHandBack } from "./hand_back.ts";
-import { restartablePlans, setLastGood } from "./last_good.ts";
-import {
-  beginRollback,
-  finishRollback,
-  handBackSnapshot,
-  isRollbackPossible,
-  restoreLastGood,
-  ROLLED_BACK_ON_REQUEST,
-} from "./rollback.ts";
+import { beginRollback, findHandBackBootstrap, finishRollback, isRollbackPossible, setLastGood } from "./rollback.ts";
 import { scheduleTrafficSampleNow } from "./sampling.ts";
+import { ROLLED_BACK_ON_REQUEST } from "../desired/requests.ts";
+import { findRollbackRequest, restartablePlans } from "../desired/plans.ts";
+import { desiredPlan, isSamePlan } from "../model/inputs.ts";
+import { listOverrides } from "../desired/selection.ts";
 
 /** The change that has started an epoch. */
 export interface Change {
@@ -50,11 +46,15 @@ export function updateProbationAtCommit(b: StepBuilder, epoch: Epoch, change: Ch
   failHandBack(b, refusal("no_other_slot", "the other slot did not start its Envoy, so this one serves again"));
   const { lastGood, probation, gate } = b.state;
   const { plan } = epoch;
-  if (change?.handoff.source === "rollback" && change.handoff.rollbackTo !== undefined) {
+  // A crash can start the plan of a waiting rollback without a handoff.
+  const isRequested = change === undefined && findRollbackRequest(b.state) && isSamePlan(plan, desiredPlan(b.state));
+  if (change?.handoff.source === "rollback" || isRequested) {
     if (probation?.step.kind === "running") endProbation(b, probation, FAILED_ON_REQUEST);
-    b.set({ probation: undefined, rolledBack: {} });
-    return restoreLastGood(b, plan, change.handoff.rollbackTo);
+    b.set({ probation: undefined });
+    return setLastGood(b, plan);
   }
+  // The saved plan has had no preflight in this process.
+  if (isSamePlan(plan, lastGood)) b.set({ lastGood: plan });
   if (lastGood === undefined) {
     // The probation of this container's earlier time as the serving one says nothing about this epoch.
     b.set({ probation: undefined });
@@ -67,9 +67,9 @@ export function updateProbationAtCommit(b: StepBuilder, epoch: Epoch, change: Ch
   if (change !== undefined && probationMsAfter(change.handoff, b.settings) !== undefined) {
     return beginProbation(b, epoch, change);
   }
-  if (plan.key === lastGood.key && probation?.step.kind === "rolling_back") return finishRollback(b, epoch.number);
+  if (isSamePlan(plan, lastGood) && probation?.step.kind === "rolling_back") return finishRollback(b, epoch.number);
   // A successor whose predecessor has died, or a takeover from a peer, can bring a new plan without a handoff.
-  if (plan.key !== lastGood.key && plan.key !== probation?.plan.key) return beginProbation(b, epoch, undefined);
+  if (!isSamePlan(plan, lastGood) && !isSamePlan(plan, probation?.plan)) return beginProbation(b, epoch, undefined);
   if (probation?.step.kind !== "running") return;
   // The same plan continues in a new process, whose counters start at zero.
   const errors = probation.step.errors && beginErrorCheck(probation.step.errors.baseline, b.nowMs);
@@ -89,7 +89,7 @@ function beginProbation(b: StepBuilder, { number, plan }: Epoch, change: Change 
   }
   // A plan that has not become the last good one is no standard for its successor, nor for its own restart.
   const isUnproven = restartablePlans(b.state).length > 1;
-  const isNoStandard = unfinished !== undefined || (isUnproven && last?.plan.key === plan.key);
+  const isNoStandard = unfinished !== undefined || (isUnproven && isSamePlan(last?.plan, plan));
   const baseline = (isNoStandard ? last?.baseline : undefined) ?? change?.baseline;
   const { id, requests = [], force = false, cold = false } = change?.handoff ?? {};
   const errors = force ? undefined : beginErrorCheck(baseline, b.nowMs);
@@ -99,9 +99,6 @@ function beginProbation(b: StepBuilder, { number, plan }: Epoch, change: Change 
   const probation = { epoch: number, plan, handoff: id, requests, needsColdRestart, handBackTo, baseline, step };
   b.set({ probation });
   b.setTimer("probation", probationMs);
-  // The binary store no longer points to a binary that is being rolled back, so it must not pass in another plan.
-  const hasFailedBinary = last?.plan.binaryDigest === plan.binaryDigest && isStoredBinaryOnProbation(b.state);
-  if (unfinished?.kind === "rolling_back" && hasFailedBinary) failProbation(b, probation, unfinished.why, true);
 }
 
 /** Puts the serving epoch on probation again if it has had none, or one whose outcome is unknown. */
@@ -138,7 +135,7 @@ export function failProbationAfterCrash(b: StepBuilder, { number }: Epoch, exit:
   const { probation } = b.state;
   if (probation?.step.kind !== "running") return;
   const why = `epoch ${number} died: ${formatExit(exit)}`;
-  failProbation(b, probation, why, mayRollBack && isCrashRolledBack(b) && canRollBack(b));
+  failProbation(b, probation, why, mayRollBack && wouldRollBackCrash(b));
 }
 
 /** Fails the running probation, if any, of a hung epoch. With `on_hang: kill` that counts as a crash. */
@@ -151,18 +148,24 @@ export function failProbationIfHung(b: StepBuilder): void {
   failProbation(b, state.probation, why, isWanted && canRollBack(b));
 }
 
+/** Whether a crash of the serving epoch now would be rolled back. */
+export function wouldRollBackCrash(b: StepBuilder): boolean {
+  return b.state.probation?.step.kind === "running" && isCrashRolledBack(b) && canRollBack(b);
+}
+
 function isCrashRolledBack({ state, settings }: StepBuilder): boolean {
-  return settings.rollbackOn !== "never" || isStoredBinaryOnProbation(state);
+  return settings.rollbackOn !== "never" || isPushOnProbation(state);
 }
 
 function canRollBack({ state, settings }: StepBuilder): boolean {
-  return isRollbackPossible(state) || handBackSnapshot(state, settings) !== undefined;
+  return isRollbackPossible(state) || findHandBackBootstrap(state, settings) !== undefined;
 }
 
-/** Whether a new binary from the store is on probation. Its crash is rolled back whatever `rollback_on` says. */
-export function isStoredBinaryOnProbation({ probation, lastGood }: State): boolean {
-  return probation?.step.kind === "running" && probation.plan.isBinaryStored === true &&
-    probation.plan.binaryDigest !== lastGood?.binaryDigest;
+/** Whether a pushed binary is on probation. Its crash is rolled back whatever `rollback_on` says. */
+function isPushOnProbation({ probation, lastGood, overrides }: State): boolean {
+  const binary = probation?.plan.binary;
+  return binary !== lastGood?.binary &&
+    listOverrides(overrides.binary).some((one) => one.kind === "push" && one.isOnProbation && one.use === binary);
 }
 
 function failProbation(b: StepBuilder, probation: Probation, why: string, isRolledBack: boolean): void {

@@ -8,7 +8,7 @@ import { getHealth, isAdminSilent, isHung, updateHealth } from "../envoys/health
 import { watchedEpoch } from "../envoys/running.ts";
 import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { rollbackPlan } from "../probation/rollback.ts";
+import { rollbackPlan } from "../desired/plans.ts";
 
 /** Kills a hung epoch with `on_hang: kill`, unless a rollback can replace it, which keeps the waiting connections. */
 export function killHungEpoch(b: StepBuilder): void {
@@ -22,7 +22,6 @@ export function killHungEpoch(b: StepBuilder): void {
 }
 
 function isRollingBack(state: State): boolean {
-  const { phase, handBack } = state;
-  const target = phase.kind === "replacing" ? phase.handoff.rollbackTo : undefined;
-  return (target ?? rollbackPlan(state) ?? handBack) !== undefined;
+  // After a failed attempt, the waiting connections cannot count on the next one.
+  return state.handBack !== undefined || (rollbackPlan(state) !== undefined && state.failure === undefined);
 }

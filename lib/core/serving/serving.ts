@@ -25,8 +25,9 @@ import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
 import { standByAfterCrash, stopEnvoyForOtherContainerTakeover } from "../coordination/takeover.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import { abandonOverdueHandBack, isCrashHandedBack } from "../probation/hand_back.ts";
-import { refuseTakeoversBefore } from "../triggers/desired_slot.ts";
 import { hasPeerSuccessor } from "../envoys/running.ts";
+import { refuseTakeoversBefore } from "../coordination/desired_slot.ts";
+import { onXdsRejectionsCleared } from "../desired/retry.ts";
 
 /** Handles an event while one epoch serves and no handoff is in progress. */
 export function handleServing(b: StepBuilder, phase: Serving, event: Event): void {
@@ -104,7 +105,7 @@ function onLoadedResourcesPolled(b: StepBuilder, phase: Serving, seen: Inventory
   const { epoch, compare } = phase;
   if (seen !== undefined) {
     const isResolved = recordResourcesAndCheckIfXdsRejectionsCleared(b, epoch, seen);
-    if (isResolved && b.state.retry !== undefined) b.setTimer("retry", 0);
+    if (isResolved) onXdsRejectionsCleared(b);
   } else if (listenerProblem(b.state, epoch) === "listeners_unasked") {
     // `admin.allow_paths` may block this query forever, so let the kernel tell whether there is a listener.
     queryVitals(b, epoch);

@@ -5,11 +5,9 @@
  */
 
 import type { StepBuilder } from "../model/step_builder.ts";
-import type { WatchedFile } from "../model/event.ts";
-import { configuredPath, liftRollback } from "../probation/last_good.ts";
 import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
 import { watchdogTickMs } from "../envoys/health.ts";
-import { clearQueuedTriggersWaitReason } from "../handoff/scheduling.ts";
+import { updateQueuedChange } from "../desired/queue.ts";
 
 /**
  * Restarts running timers with the new values in `b.settings`. A running epoch keeps its own drain and parent shutdown
@@ -29,13 +27,5 @@ export function onSettingsChanged(b: StepBuilder): void {
       b.setTimer("deadline", Math.max(0, step.child.spawnedAtMs + b.settings.liveTimeoutMs - b.nowMs));
     }
   }
-  liftRollback(b, (subject, { path }) => path !== configuredPath(b.settings, subject));
-  clearQueuedTriggersWaitReason(b);
-}
-
-/** Forgets the last content of a file that is no longer watched. */
-export function onWatchRemoved(b: StepBuilder, subject: WatchedFile): void {
-  const { [subject]: _seen, ...seen } = b.state.seen;
-  const { [subject]: _watch, ...watch } = b.state.watch;
-  b.set({ seen, watch });
+  updateQueuedChange(b, { waitReason: undefined });
 }

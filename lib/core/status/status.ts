@@ -7,7 +7,8 @@
 import type { ProbationResult } from "../model/probation.ts";
 import type { Refusal } from "../model/refusal.ts";
 import type { Role } from "../model/fact.ts";
-import type { TriggerSource, WatchMode } from "../model/event.ts";
+import type { SyncStatus } from "../desired/sync.ts";
+import type { TriggerSource, WaitReason, WatchMode } from "../model/desired.ts";
 
 /** The status of one running Envoy process. */
 export interface EpochStatus {
@@ -46,14 +47,12 @@ export interface DrainingStatus {
   readonly isTerminating?: true;
 }
 
-/** The queued triggers, merged into one entry. */
+/** The queued change. */
 export interface WaitingStatus {
   readonly sources: readonly TriggerSource[];
   readonly forMs: number;
   /** Why the triggers wait. Absent if no epoch is serving yet. */
-  readonly reason?: "handoff" | "predecessor_drains" | "admin_silent" | "jitter" | "gate";
-  /** Why the bootstrap is not approved, if the reason is `gate`. */
-  readonly why?: string;
+  readonly reason?: WaitReason;
   /** The longest remaining wait, if it is known. */
   readonly startsInMs?: number;
   /** The handoff in progress, or (`epoch`) the draining epoch, that the triggers wait for. */
@@ -129,20 +128,22 @@ export interface ServiceStatus {
   /** Set while a watched file has changed and its `debounce` has not elapsed. */
   readonly isDebouncing?: true;
   readonly waiting?: WaitingStatus;
-  /** Refused changes, newest first. epochd does not start these again by itself. */
+  /** Absent while a peer decides what runs, as on standby. */
+  readonly sync?: SyncStatus;
+  /** The details of `sync`: the inputs that are rolled back, and the last failure. A standby has its takeover's. */
   readonly refused: readonly {
     readonly refusal: Refusal;
     readonly bootstrapDigest?: string;
     readonly binaryDigest?: string;
-    /** The path of the file, if its content served and was rolled back, so that it differs from what runs. */
+    /** The path of the file, or the names of the settings, that were rolled back and so differ from what runs. */
     readonly rolledBackFile?: string;
     /** The id of the gate's approval for this change, if the approval had one. */
     readonly mark?: string;
     /** Absent for a rolled-back file, because the rollback may be older than this supervisor. */
     readonly agoMs?: number;
-    /** `false` if the refusal is obsolete: a later requested epoch is LIVE, or the watched file has changed. */
-    readonly isCurrent?: false;
-    /** Set if this was refused at the start, so that the last good bootstrap was started instead. */
+    /** The time until the next attempt, if one is scheduled. */
+    readonly retryInMs?: number;
+    /** Set if this was refused at the start, so that another plan was started instead. */
     readonly isAtStart?: true;
   }[];
   readonly watch: readonly {
@@ -156,9 +157,4 @@ export interface ServiceStatus {
 /** Whether this is a pod's standby container whose check is still running or has found that it can take over. */
 export function isHealthyStandby({ phase, step }: ServiceStatus): boolean {
   return phase === "standing_by" && step !== "unable" && step !== "unknown";
-}
-
-/** Returns the refusals that still need an operator's attention. A recovery or rollback does not make one obsolete. */
-export function currentRefusals({ refused }: ServiceStatus): ServiceStatus["refused"] {
-  return refused.filter(({ isCurrent }) => isCurrent !== false);
 }

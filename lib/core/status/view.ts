@@ -7,15 +7,19 @@ import type { Role } from "../model/fact.ts";
 import type { DrainingEpoch } from "../model/envoys.ts";
 import { drainDeadlineMs, isBeingTerminated } from "../drain/draining.ts";
 import type { StandingBy } from "../model/peer_phases.ts";
-import type { QueuedTriggers, RefusedContent, State } from "../model/state.ts";
+import type { State } from "../model/state.ts";
 import type { DrainingStatus, EpochStatus, ProbationStatus, ServiceStatus } from "./status.ts";
 import { currentServingEpoch, listPredecessors, runningEnvoys, watchedEpoch } from "../envoys/running.ts";
 import { isReady } from "./readiness.ts";
-import type { Probation, WatchedFile } from "../model/probation.ts";
+import type { Probation } from "../model/probation.ts";
+import { FILE_INPUTS } from "../model/inputs.ts";
+import type { QueuedChange } from "../model/desired.ts";
+import type { Settings } from "../model/settings.ts";
+import { deriveSyncStatus, listRolledBackInputs } from "../desired/sync.ts";
 
 /** Derives the status of a service from its state. `nowMs` is on the monotonic clock of the events. */
-export function deriveStatus(state: State, nowMs: number): ServiceStatus {
-  const { phase, pending } = state;
+export function deriveStatus(state: State, settings: Settings, nowMs: number): ServiceStatus {
+  const { phase, queued } = state;
   const step = currentStep(state);
   const watched = watchedEpoch(state);
   const notes = [...(watched ? healthNotes(state, watched) : []), statusNote(state)];
@@ -35,12 +39,13 @@ export function deriveStatus(state: State, nowMs: number): ServiceStatus {
     handoffs: state.handoffs - state.refusals,
     refusals: state.refusals,
     ...(state.debouncing && { isDebouncing: true }),
-    waiting: pending && queuedTriggersStatus(state, pending, nowMs),
-    refused: [...rolledBackFilesStatus(state), ...state.refused.map((one) => refusalStatus(state, one, nowMs))],
-    watch: (["bootstrap", "binary"] as const).flatMap((subject) => {
+    waiting: queued && waitingStatus(state, queued, nowMs),
+    sync: deriveSyncStatus(state, settings),
+    refused: listRefusals(state, settings, nowMs),
+    watch: FILE_INPUTS.flatMap((subject) => {
       const mode = state.watch[subject];
       if (mode === undefined) return [];
-      const seen = state.seen[subject];
+      const seen = state.observed[subject];
       const content = seen === undefined ? "not read yet" : seen.kind === "usable" ? seen.digest : seen.problem;
       return [{ subject, mode, content }];
     }),
@@ -50,35 +55,23 @@ export function deriveStatus(state: State, nowMs: number): ServiceStatus {
 
 type RefusalStatus = ServiceStatus["refused"][number];
 
-function rolledBackFilesStatus({ rolledBack }: State): readonly RefusalStatus[] {
-  return Object.entries(rolledBack).map(([subject, { path, digest, refusal, mark }]) => ({
+function listRefusals(state: State, settings: Settings, nowMs: number): readonly RefusalStatus[] {
+  const { failure, desiredSlot: { failure: takeover } } = state;
+  const refusals = listRolledBackInputs(state, settings).map((
+    { name, accepted, refusal, path, mark },
+  ): RefusalStatus => ({
     refusal,
-    ...(subject === "bootstrap" ? { bootstrapDigest: digest } : { binaryDigest: digest }),
+    bootstrapDigest: name === "bootstrap" ? accepted : undefined,
+    binaryDigest: name === "binary" ? accepted : undefined,
     rolledBackFile: path,
     mark,
   }));
-}
-
-function refusalStatus(state: State, refused: RefusedContent, nowMs: number): RefusalStatus {
-  const { refusal, bootstrapDigest, binaryDigest, atMs, isAtStart } = refused;
-  const isCurrent = isRefusalCurrent(state, refused) ? undefined : false;
-  return { refusal, bootstrapDigest, binaryDigest, agoMs: nowMs - atMs, isCurrent, isAtStart };
-}
-
-/**
- * Whether a refusal is still current: no requested epoch has become LIVE since, and the watched files are unchanged.
- */
-function isRefusalCurrent(
-  { requestedLiveAtMs, seen, rolledBack }: State,
-  { atMs, bootstrapDigest, binaryDigest }: RefusedContent,
-): boolean {
-  const isReplaced = (subject: WatchedFile, digest: string | undefined) => {
-    const content = seen[subject];
-    if (digest === undefined || content?.kind !== "usable") return false;
-    // The preflight checks the last good version of a rolled-back file, so their digests differ without any change.
-    return content.digest !== digest && content.digest !== rolledBack[subject]?.digest;
-  };
-  return atMs >= requestedLiveAtMs && !isReplaced("bootstrap", bootstrapDigest) && !isReplaced("binary", binaryDigest);
+  if (takeover !== undefined) refusals.push({ refusal: takeover.refusal, agoMs: nowMs - takeover.atMs });
+  if (failure === undefined) return refusals;
+  const { refusal, plan, atMs, retry, isAtStart } = failure;
+  const digests = { bootstrapDigest: plan.bootstrap || undefined, binaryDigest: plan.binary || undefined };
+  const retryInMs = retry?.kind === "timer" ? Math.max(0, retry.atMs - nowMs) : undefined;
+  return [...refusals, { refusal, ...digests, agoMs: nowMs - atMs, retryInMs, isAtStart }];
 }
 
 function currentStep({ phase, draining }: State): string | undefined {
@@ -107,21 +100,20 @@ function currentStep({ phase, draining }: State): string | undefined {
   }
 }
 
-function queuedTriggersStatus(
+function waitingStatus(
   state: State,
-  pending: QueuedTriggers,
+  queued: QueuedChange,
   nowMs: number,
 ): NonNullable<ServiceStatus["waiting"]> {
   const { phase } = state;
-  const { sources, sinceMs, waitReason: reason, untilMs } = pending;
+  const { sources, sinceMs, waitReason: reason, untilMs, refusal } = queued;
   const common = {
     sources,
     forMs: nowMs - sinceMs,
     reason,
     startsInMs: untilMs === undefined ? undefined : Math.max(0, untilMs - nowMs),
-    refusal: state.earlyRefusal?.refusal,
+    refusal,
   };
-  if (reason === "gate") return { ...common, why: pending.whyUnapproved };
   if (reason === "handoff" && phase.kind === "replacing") return { ...common, handoff: phase.handoff.id };
   return reason === "predecessor_drains" ? { ...common, epoch: listPredecessors(state).at(-1)?.number } : common;
 }
@@ -221,8 +213,8 @@ function epochStatus(child: Child | Epoch, role: Role, nowMs: number): EpochStat
     ...("version" in child
       ? { version: extractEnvoyReleaseNumber(child.version), liveForMs: nowMs - child.liveAtMs }
       : {}),
-    bootstrapDigest: plan.bootstrapDigest,
-    binaryDigest: plan.binaryDigest,
+    bootstrapDigest: plan.bootstrap,
+    binaryDigest: plan.binary,
     admin: formatAddress(plan.admin),
     ageMs: nowMs - child.spawnedAtMs,
   };

@@ -1,7 +1,7 @@
-import type { TriggerSource } from "../../core/model/event.ts";
 import { type HandoffRecord, HandoffTracker, type OpenHandoffRecord } from "./handoff_tracker.ts";
 import type { DrainingStatus } from "../../core/status/status.ts";
 import type { RecordedFact } from "../record.ts";
+import type { TriggerSource } from "../../core/model/desired.ts";
 
 export interface HandoffHistoryOptions {
   readonly pid: number;

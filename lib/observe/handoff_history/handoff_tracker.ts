@@ -6,12 +6,12 @@
  */
 
 import type { CutReason } from "../../core/model/draining.ts";
-import type { TriggerSource } from "../../core/model/event.ts";
 import type { Fact } from "../../core/model/fact.ts";
 import type { PodSlot } from "../../core/model/pod_slot.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { RecordedFact } from "../record.ts";
 import { extractEnvoyReleaseNumber, formatExit } from "../../core/model/epoch.ts";
+import type { TriggerSource } from "../../core/model/desired.ts";
 
 /** One handoff, as stored in the journal. Durations are in milliseconds, and `at` is when it began, in ISO 8601. */
 export interface HandoffRecord {

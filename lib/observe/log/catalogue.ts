@@ -9,7 +9,7 @@ import type { Fact } from "../../core/model/fact.ts";
 import type { LogDefinitions } from "./log_definition.ts";
 import { formatCount, formatDuration, HOW_TO_FORCE, HOW_TO_REAPPLY, HOW_TO_ROLL_BACK, shortDigest } from "../format.ts";
 import { extractEnvoyReleaseNumber, formatExit } from "../../core/model/epoch.ts";
-import { ROLLED_BACK_ON_REQUEST } from "../../core/probation/rollback.ts";
+import { ROLLED_BACK_ON_REQUEST } from "../../core/desired/requests.ts";
 
 const subjectText = { bootstrap: "bootstrap", binary: "Envoy binary" } as const;
 
@@ -18,7 +18,6 @@ const deferredText = {
   predecessor_drains: "no more epochs can drain until the oldest has had its drain_time",
   admin_silent: "the admin of the serving epoch does not respond",
   jitter: "waiting for the random jitter delay",
-  gate: "waiting for approval from the fleet gate",
 } as const;
 
 const knownText = {
@@ -119,8 +118,24 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   last_good_started: {
     level: "error",
-    fields: { path: "text", refusal: "refusal" },
-    message: ({ path, refusal }) => `${path} is refused, so the last good bootstrap starts instead: ${refusal.detail}`,
+    fields: { refusal: "refusal" },
+    message: ({ refusal }) => `the desired plan does not start, so the last good one starts instead: ${refusal.detail}`,
+  },
+  content_unavailable: {
+    level: "warn",
+    fields: { problem: "text" },
+    message: ({ problem }) => `using the files as they are now: ${problem}`,
+  },
+  push_undone: {
+    level: "warn",
+    fields: { binaryDigest: "digest" },
+    message: ({ binaryDigest }) =>
+      `the pushed binary ${shortDigest(binaryDigest)} is undone: epochd exited before its probation was over`,
+  },
+  request_fulfilled: {
+    level: "info",
+    fields: { requests: "list", epoch: "number" },
+    message: ({ epoch }) => `the rollback needs no hot restart: epoch ${epoch} already runs its plan`,
   },
   trigger_dropped: {
     // The refusal `unchanged` means that an edit was reverted before its handoff began, which is harmless.
@@ -131,7 +146,7 @@ export const catalogue: LogDefinitions<Fact> = {
   rolled_back_file_ignored: {
     level: "warn",
     fields: { path: "path", requests: "list" },
-    message: ({ path }) => `${path} was rolled back, so the restart does not apply it; ${HOW_TO_REAPPLY}`,
+    message: ({ path }) => `${path} was rolled back, so it is not applied; ${HOW_TO_REAPPLY}`,
   },
   content_changed: {
     level: "info",
@@ -516,9 +531,10 @@ export const catalogue: LogDefinitions<Fact> = {
     level: "info",
     fields: { waitMs: "ms", tries: "number", limit: "number" },
     message: (fact) =>
-      fact.tries === 0
-        ? `retrying the hot restart in ${formatDuration(fact.waitMs)}; ` +
-          "an unreachable control plane or a full disk does not count against retry_limit"
+      fact.tries === undefined
+        ? `trying the change again in ${
+          formatDuration(fact.waitMs)
+        }; attempts without a successor do not count against retry_limit`
         : `retrying the hot restart in ${formatDuration(fact.waitMs)} (retry ${fact.tries} of ${fact.limit})`,
   },
   stop_requested: {
@@ -565,12 +581,6 @@ export const catalogue: LogDefinitions<Fact> = {
     level: "info",
     fields: {},
     message: () => "the ready marker file can be written again",
-  },
-  binary_not_kept: {
-    level: "warn",
-    fields: { problem: "text" },
-    message: (fact) =>
-      `cannot retain the running Envoy binary, so a rollback may start a different one: ${fact.problem}`,
   },
   handoff_lock_awaited: {
     level: "warn",

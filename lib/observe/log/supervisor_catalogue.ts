@@ -5,7 +5,7 @@
  * @module
  */
 
-import { formatDuration, HOW_TO_REAPPLY, shortDigest } from "../format.ts";
+import { formatDuration, shortDigest } from "../format.ts";
 import type { LogDefinitions } from "./log_definition.ts";
 import type { SupervisorFact } from "./supervisor_fact.ts";
 
@@ -56,14 +56,6 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     fields: { problem: "text" },
     message: ({ problem }) =>
       `${problem}; without the journal, a start of epochd does not know the history or what was rolled back`,
-  },
-  config_file_rolled_back: {
-    level: "warn",
-    fields: { path: "text", problem: "text" },
-    message: ({ path, problem }) =>
-      problem === undefined
-        ? `${path} was rolled back, so the restored settings run; ${HOW_TO_REAPPLY}`
-        : `${path} was rolled back, but is applied because the restored settings are no longer valid: ${problem}`,
   },
   config_watch_changed: {
     level: (fact) => fact.mode === "events" ? "debug" : "warn",
@@ -166,33 +158,22 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     fields: { concurrency: "number", why: "text" },
     message: (fact) => `every epoch runs with --concurrency ${fact.concurrency}, ${fact.why}`,
   },
-  binary_switched: {
+  binary_pushed: {
     level: "info",
-    fields: { service: "text", to: "path", version: "text", source: "text" },
-    message: (fact) =>
-      `${fact.service}: switched the current Envoy binary to ${fact.to} (${fact.version}) by ${fact.source}; ` +
+    fields: { service: "text", digest: "text", version: "text" },
+    message: ({ service, digest, version }) =>
+      `${service}: stored the pushed Envoy binary ${shortDigest(digest)} (${version}); ` +
       "it is rolled back if it crashes during its probation",
   },
-  binary_kept: {
-    level: "info",
-    fields: { service: "text", digest: "path" },
-    message: (fact) => `${fact.service}: Envoy binary ${fact.digest} stays current, because its probation is over`,
-  },
-  binary_rolled_back: {
-    level: "error",
-    fields: { service: "text", from: "path", to: "path", why: "text" },
-    message: (fact) => `${fact.service}: rolled the Envoy binary back from ${fact.from} to ${fact.to}: ${fact.why}`,
+  binary_not_kept: {
+    level: ({ hasBinaryDir }) => hasBinaryDir ? "warn" : "info",
+    fields: { service: "text", path: "path", problem: "text", hasBinaryDir: "boolean" },
+    message: ({ path, problem }) => `once ${path} is replaced, this Envoy cannot be rolled back to: ${problem}`,
   },
   binary_store_repaired: {
     level: "warn",
     fields: { service: "text", what: "text" },
     message: (fact) => `${fact.service}: repaired the Envoy binary store: ${fact.what}`,
-  },
-  binary_store_failed: {
-    level: "error",
-    fields: { service: "text", problem: "text" },
-    message: (fact) =>
-      `${fact.service}: cannot update the Envoy binary store, so a restart may run a different binary: ${fact.problem}`,
   },
   relay_failed: {
     level: "warn",
@@ -235,32 +216,6 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     fields: { service: "text", bootstrap: "text" },
     message: ({ bootstrap }) =>
       `starting Envoy with bootstrap ${shortDigest(bootstrap)}, the last one rolled out to the whole fleet`,
-  },
-  last_good_bootstrap_used: {
-    level: "warn",
-    fields: { service: "text", bootstrap: "text", refused: "text", why: "text" },
-    message: ({ bootstrap, refused, why }) =>
-      `the configured bootstrap ${shortDigest(refused)} was rolled back on this node earlier (${why}); ` +
-      `starting Envoy with the last good bootstrap ${shortDigest(bootstrap)} instead`,
-  },
-  last_good_binary_used: {
-    level: "warn",
-    fields: { service: "text", path: "path", binary: "text", why: "text" },
-    message: ({ path, binary, why }) =>
-      `the binary at ${path} was rolled back on this node earlier (${why}); ` +
-      `starting the last good binary ${shortDigest(binary)} instead`,
-  },
-  last_good_binary_not_saved: {
-    level: "warn",
-    fields: { path: "path", problem: "text" },
-    message: ({ path, problem }) =>
-      `cannot save the last good Envoy binary as ${path}: ${problem}; ` +
-      "replace the binary that was rolled back, or the next epochd will start it",
-  },
-  last_good_unavailable: {
-    level: "warn",
-    fields: { path: "path", problem: "text" },
-    message: ({ path, problem }) => `starting Envoy with ${path} instead of its last good version: ${problem}`,
   },
   started_unapproved: {
     level: "info",

@@ -1,4 +1,4 @@
-import type { WatchMode } from "../../core/model/event.ts";
+import type { WatchMode } from "../../core/model/desired.ts";
 /**
  * An event in the supervisor itself, as opposed to a fact from a service's state machine. `kind` is the log event name.
  */
@@ -30,8 +30,6 @@ export type SupervisorFact =
     readonly detail: string;
   }
   | { readonly kind: "journal_failed"; readonly problem: string }
-  /** epochd.yaml still has the content that was rolled back. `problem` says why that content runs nevertheless. */
-  | { readonly kind: "config_file_rolled_back"; readonly path: string; readonly problem?: string }
   | { readonly kind: "config_watch_changed"; readonly mode: WatchMode; readonly why: string }
   | { readonly kind: "service_not_added"; readonly name: string; readonly problem: string }
   /**
@@ -86,23 +84,16 @@ export type SupervisorFact =
   | { readonly kind: "start_refused"; readonly problem: string }
   | { readonly kind: "base_id_chosen"; readonly baseId: number; readonly why: "auto" | "zero_taken" }
   | { readonly kind: "concurrency_chosen"; readonly concurrency: number; readonly why: string }
+  | { readonly kind: "binary_pushed"; readonly service: string; readonly digest: string; readonly version: string }
+  /** The serving binary has no copy in the binary store. */
   | {
-    readonly kind: "binary_switched";
+    readonly kind: "binary_not_kept";
     readonly service: string;
-    readonly to: string;
-    readonly version: string;
-    readonly source: "push" | "rollback";
-  }
-  | { readonly kind: "binary_kept"; readonly service: string; readonly digest: string }
-  | {
-    readonly kind: "binary_rolled_back";
-    readonly service: string;
-    readonly from: string;
-    readonly to: string;
-    readonly why: string;
+    readonly path: string;
+    readonly problem: string;
+    readonly hasBinaryDir: boolean;
   }
   | { readonly kind: "binary_store_repaired"; readonly service: string; readonly what: string }
-  | { readonly kind: "binary_store_failed"; readonly service: string; readonly problem: string }
   /** With this drain time, the serving epoch will reset its WebSocket and CONNECT streams when it drains. */
   | {
     readonly kind: "drain_resets_streams";
@@ -127,23 +118,6 @@ export type SupervisorFact =
    * whole fleet.
    */
   | { readonly kind: "fleet_bootstrap_used"; readonly service: string; readonly bootstrap: string }
-  /** The configured bootstrap (`refused`) was rolled back on this node earlier, so the first epoch uses `bootstrap`. */
-  | {
-    readonly kind: "last_good_bootstrap_used";
-    readonly service: string;
-    readonly bootstrap: string;
-    readonly refused: string;
-    readonly why: string;
-  }
-  | {
-    readonly kind: "last_good_binary_used";
-    readonly service: string;
-    readonly path: string;
-    readonly binary: string;
-    readonly why: string;
-  }
-  | { readonly kind: "last_good_binary_not_saved"; readonly path: string; readonly problem: string }
-  | { readonly kind: "last_good_unavailable"; readonly path: string; readonly problem: string }
   | { readonly kind: "started_unapproved"; readonly service: string; readonly why: string }
   | { readonly kind: "slot_file_unusable"; readonly service: string; readonly problem: string }
   | { readonly kind: "signal_received"; readonly signal: string }
@@ -193,9 +167,7 @@ export const streamedKinds = [
   "config_applied",
   "config_refused",
   "service_not_added",
-  "binary_switched",
-  "binary_kept",
-  "binary_rolled_back",
+  "binary_pushed",
   "executable_hashed",
   "upgrade_began",
   "upgrade_refused",

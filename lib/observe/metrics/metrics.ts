@@ -6,13 +6,13 @@
 
 import client from "prom-client";
 import type { CutReason } from "../../core/model/draining.ts";
-import type { TriggerSource } from "../../core/model/event.ts";
 import type { Fact } from "../../core/model/fact.ts";
 import { addProcessMetrics } from "./process_metrics.ts";
 import { addStatusGauges, type StatusSources } from "./status_gauges.ts";
 import type { RecordedFact } from "../record.ts";
 import type { ApiRequest } from "../telemetry_source.ts";
 import { runtime, version } from "../../base/version.ts";
+import type { TriggerSource } from "../../core/model/desired.ts";
 
 /**
  * Histogram buckets in seconds. An Envoy start takes 0.05 s to a minute, and a drain up to the parent shutdown time.

@@ -1,6 +1,7 @@
 import client from "prom-client";
 import type { Role } from "../../core/model/fact.ts";
-import { currentRefusals, type DrainingStatus, type ServiceStatus } from "../../core/status/status.ts";
+import type { DrainingStatus, ServiceStatus } from "../../core/status/status.ts";
+import { SYNC_STATES } from "../../core/desired/sync.ts";
 
 const ROLES: readonly Role[] = ["child", "newest", "predecessor", "aborted"];
 const PHASES: readonly ServiceStatus["phase"][] = [
@@ -62,13 +63,13 @@ export function addStatusGauges(registry: client.Registry, { status }: StatusSou
     forEachService((service, { isStalled }) => metric.set({ service }, isStalled ? 1 : 0));
   });
   gauge(
-    "epochd_failed_change_serving",
-    "1 while a change serves that has failed its probation, otherwise 0. `epochd rollback` undoes it",
-    [],
+    "epochd_sync_state",
+    "1 for the service's sync status, 0 for the other states. Absent on standby",
+    ["state"],
     (metric) => {
-      forEachService((service, { probation }) =>
-        metric.set({ service }, probation?.outcome === "failed" && probation.rollback === undefined ? 1 : 0)
-      );
+      forEachService((service, { sync }) => {
+        for (const state of sync ? SYNC_STATES : []) metric.set({ service, state }, state === sync?.state ? 1 : 0);
+      });
     },
   );
   gauge("epochd_phase", "1 for the service's current phase, 0 for the other phases", ["phase"], (metric) => {
@@ -171,20 +172,12 @@ export function addStatusGauges(registry: client.Registry, { status }: StatusSou
   }
   gauge(
     "epochd_last_good_started",
-    "1 while the last good bootstrap serves because the configured one was refused at the start, otherwise 0",
+    "1 while another plan serves because the desired one failed at the start, otherwise 0",
     [],
     (metric) => {
       forEachService((service, status) =>
-        metric.set({ service }, currentRefusals(status).some(({ isAtStart }) => isAtStart) ? 1 : 0)
+        metric.set({ service }, status.refused.some(({ isAtStart }) => isAtStart) ? 1 : 0)
       );
-    },
-  );
-  gauge(
-    "epochd_refused_contents",
-    "Refused bootstraps and binaries that epochd will not retry automatically",
-    [],
-    (metric) => {
-      forEachService((service, status) => metric.set({ service }, currentRefusals(status).length));
     },
   );
 }

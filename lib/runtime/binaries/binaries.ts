@@ -15,39 +15,39 @@ export interface Upload {
   readonly signature?: string;
 }
 
-/**
- * Result of switching to an uploaded or earlier Envoy binary. `digest` is absent for the installed binary
- * (`envoy_path`).
- */
+/** The result of a push. */
 export type SwitchResult =
-  /** The binary store's `current` symlink now points to the requested Envoy binary, and a hot restart was requested. */
-  | { readonly kind: "switched"; readonly digest?: string; readonly version?: string; readonly request: string }
+  /** The binary is stored and desired, and a hot restart was requested. */
+  | { readonly kind: "switched"; readonly digest: string; readonly version: string; readonly request: string }
   /** The requested Envoy binary is already running, so nothing was changed. */
-  | { readonly kind: "unchanged"; readonly digest?: string }
+  | { readonly kind: "unchanged"; readonly digest: string }
   | { readonly kind: "refused"; readonly refusal: Refusal };
 
-export interface StoredBinary {
+/** A binary in the store. */
+export interface StoredFile {
   readonly digest: string;
   readonly version?: string;
   readonly sizeBytes: number;
   /** When the binary was stored, in Unix milliseconds. */
   readonly atMs: number;
-  readonly current: boolean;
-  readonly previous: boolean;
-  readonly running: boolean;
   /** Whether a signature is stored. The signature is verified each time the binary is about to run. */
   readonly signed: boolean;
 }
 
+export interface StoredBinary extends StoredFile {
+  /** Whether it is the binary of the desired plan. */
+  readonly current: boolean;
+  readonly running: boolean;
+}
+
 export interface BinaryList {
-  /** Path of the Envoy binary from `envoy_path`, which runs if the binary store has no `current` symlink. */
+  /** The value of `envoy_path`. */
   readonly installed: string;
+  /** Whether a push or a rollback puts another binary in place of that file. */
+  readonly isOverridden: boolean;
   readonly directory: string;
-  /**
-   * The latest change of Envoy binary, while it can still be rolled back automatically. `to` is the new binary's
-   * digest, absent for the binary at `envoy_path`.
-   */
-  readonly probation?: { readonly to?: string; readonly live: boolean };
+  /** The pushed binary that has not finished its probation. `live` is false until it serves. */
+  readonly probation?: { readonly to: string; readonly live: boolean };
   /** The stored binaries, newest first. */
   readonly binaries: readonly StoredBinary[];
 }

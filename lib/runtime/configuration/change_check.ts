@@ -24,7 +24,8 @@ import {
   formatStaticRefusal,
 } from "../../config/rules/static_refusal.ts";
 import { serializeConfig, type SerializedConfig } from "../../config/fields/serialize.ts";
-import type { PreflightOptions, RunningServices } from "./running_services.ts";
+import type { RunningServices } from "./running_services.ts";
+import type { RequestOptions } from "../../core/model/desired.ts";
 
 export interface RunningConfig {
   readonly config: RunConfig;
@@ -42,7 +43,7 @@ export type CheckedChange =
  * that need a new supervisor.
  *
  * @param sourceName Names the source of `sections` in error messages.
- * @param isApiEdit True for PUT, PATCH and rollback, which also may not change overridden settings or weaken signature
+ * @param isApiEdit True for PUT and PATCH, which also may not change overridden settings or weaken signature
  *   checks.
  */
 export function validateAndDiffConfigChange(
@@ -98,7 +99,7 @@ export async function preflightChange(
   runningServices: RunningServices,
   { config }: RunningConfig,
   diff: ConfigDiff,
-  everyService?: PreflightOptions,
+  everyService?: RequestOptions,
 ): Promise<ConfigRefusal | undefined> {
   const concerned = Object.entries(config.services).filter(([name]) =>
     everyService !== undefined || ["hot_restart", "add"].includes(getServiceAction(diff, name))

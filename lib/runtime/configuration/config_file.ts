@@ -15,10 +15,11 @@ import { serializeConfig, type SerializedConfig } from "../../config/fields/seri
 import { formatProblem, replaceConfigFlagWithFileName } from "../../config/rules/problem.ts";
 import { editYaml } from "../../config/file/yaml_edit.ts";
 import type { RunningConfig } from "./change_check.ts";
-import type { FileRecord } from "../journal/journal.ts";
 
 /** The most recently accepted content of the configuration file. */
-export interface KnownFile extends FileRecord {
+export interface KnownFile {
+  /** The SHA-256 of the file. */
+  readonly digest: string;
   readonly written: SerializedConfig;
 }
 
@@ -80,7 +81,7 @@ export async function writeBack(
   if (done.kind === "refused") return buildRefusedChangeOutcome(done.name, done.detail);
   return {
     kind: "written",
-    file: { digest: done.digest, written, isWrittenByEpochd: true },
+    file: { digest: done.digest, written },
     document: parsed.sections,
   };
 }

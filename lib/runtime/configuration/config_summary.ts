@@ -19,8 +19,6 @@ export interface ConfigSummary {
     readonly running?: SerializedValue;
     readonly file?: SerializedValue;
   }[];
-  /** Set if the file's content was rolled back. It is not applied again until it changes or is reloaded. */
-  readonly isRolledBack?: true;
   readonly refused?: { readonly name: string; readonly detail: string; readonly wallMs: number };
 }
 

@@ -14,11 +14,11 @@ import { buildChangeResult, listServicesToRestartOrRemove, withOpenConnectionCou
 import { preflightChange, type RunningConfig, validateAndDiffConfigChange } from "./change_check.ts";
 import type { KnownFile } from "./config_file.ts";
 import { type ConfigSummary, diffAgainstFile, digestJson } from "./config_summary.ts";
-import type { PreflightOptions, RunningServices } from "./running_services.ts";
-import type { TriggerSource } from "../../core/model/event.ts";
+import type { RunningServices } from "./running_services.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
-import { type FileRecord, type JournalStore, putEntries } from "../journal/journal.ts";
+import { type JournalStore, putEntries } from "../journal/journal.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
+import type { RequestedChange, RequestOptions } from "../../core/model/desired.ts";
 
 export interface ChangeOptions {
   /** The requester, for the history and the log: `SIGHUP`, `uid 1000, gid 1000, pid 4711 (epochd)`, `key ci`. */
@@ -31,8 +31,6 @@ export interface ChangeOptions {
   readonly ifMatch?: (digest: string, services: Readonly<Record<string, string>>) => boolean;
   /** Hot restart even if a control plane is unreachable. */
   readonly force?: boolean;
-  /** A service that the caller restarts itself afterwards. */
-  readonly exceptService?: string;
   /** The reason that the caller gave, for the history and the log. */
   readonly reason?: string;
 }
@@ -50,8 +48,6 @@ export interface AppliedChange {
 export interface ConfigurationOptions {
   readonly loaded: Extract<LoadedConfig, { kind: "loaded" }>;
   readonly runningServices: RunningServices;
-  /** The content of epochd.yaml at startup. It differs from `loaded` if it was rolled back. */
-  readonly file: KnownFile | undefined;
   readonly journal: JournalStore;
   readonly onApplied: (change: AppliedChange) => void;
   readonly log: (fact: SupervisorFact) => void;
@@ -69,8 +65,6 @@ type RequestedConfig =
     readonly kind: "asked";
     readonly sections: Sections;
     readonly fileDigest?: string;
-    /** Takes the place of the preflight in `restore`. */
-    readonly check?: (requested: RunningConfig) => Promise<ChangeRefused | undefined>;
   }
   | ChangeRefused & { readonly fileDigest?: string };
 
@@ -88,10 +82,10 @@ export class Configuration {
   readonly #origin: ConfigOrigin;
 
   constructor(readonly options: ConfigurationOptions, written: SerializedConfig) {
-    const { config, origin, sections } = options.loaded;
+    const { config, origin, sections, fileDigest } = options.loaded;
     this.#origin = origin;
     this.#running = { config, document: sections, written };
-    this.#file = options.file;
+    this.#file = fileDigest === undefined ? undefined : { digest: fileDigest, written };
   }
 
   get running(): RunningConfig {
@@ -109,26 +103,19 @@ export class Configuration {
       digest: this.digest,
       path: configPath,
       ...(this.#file === undefined ? {} : diffAgainstFile(this.#running.written, this.#file.written)),
-      ...(this.#file?.replacement && { isRolledBack: true }),
       ...("name" in refused ? { refused } : {}),
     };
   }
 
   /** Rereads the file and hot restarts every service, whether or not it changed. Used for SIGHUP and the reload API. */
   rereadFileAndRestartAllServices(options: ChangeOptions): Promise<ChangeOutcome> {
-    return this.#enqueueChange((running) => this.#readFile(running, options), options, true);
+    return this.#enqueueChange((running) => this.#readFile(running), options, true);
   }
 
   /** Runs the preflight of a service's restart with its running settings. */
-  async preflight(name: string, options: PreflightOptions): Promise<Refusal | undefined> {
+  async preflight(name: string, options: RequestOptions): Promise<Refusal | undefined> {
     const config = this.#running.config.services[name];
     return config && await this.options.runningServices.preflight(name, config, options);
-  }
-
-  /** Applies the file again if its content was rolled back. Used for `epochd restart --force`. */
-  async reapplyRolledBackFile(options: ChangeOptions): Promise<ChangeOutcome | undefined> {
-    if (this.#file?.replacement === undefined) return undefined;
-    return await this.#enqueueChange((running) => this.#readFile(running, options), options, false);
   }
 
   /**
@@ -153,7 +140,7 @@ export class Configuration {
   onFileUnusable(problem: string): void {
     const refused = buildRefusedChangeOutcome("config_invalid", `${problem}; keeping the running configuration`);
     const options = { who: "watched file", source: "file" } as const;
-    this.#recordAndLogRefusal(this.#rememberRefusedFile("", refused, options), options);
+    this.recordRefusal(this.#rememberRefusedFile("", refused, options), options);
   }
 
   /** Changes the running configuration to the one that `computeConfig` derives from it. */
@@ -164,35 +151,29 @@ export class Configuration {
     return this.#enqueueChange(({ document, written }) => computeConfig(document, written), options, false);
   }
 
-  /**
-   * Restores earlier settings without hot restarting any service. It succeeds even if epochd.yaml cannot be written, or
-   * the configured bootstrap or binary is missing.
-   */
-  restore(
-    request: ConfigRequest,
-    options: ChangeOptions & { readonly source: "rollback" | "failed_rollback" | "probation" },
-  ): Promise<ChangeOutcome> {
-    return this.#enqueueChange(request, options, false);
+  /** Returns why no change can be made with these options, if that is so. */
+  checkPreconditions({ ifMatch }: Pick<ChangeOptions, "ifMatch">): ChangeRefused | undefined {
+    if (this.options.isStopping()) {
+      return buildRefusedChangeOutcome("stopping", "epochd is stopping and no longer accepts configuration changes");
+    }
+    if (ifMatch === undefined || ifMatch(this.digest, this.serviceDigests())) return undefined;
+    return buildRefusedChangeOutcome(
+      "etag_differs",
+      `the running configuration has changed (now ${this.digest}): read it again`,
+    );
   }
 
-  async #readFile(
-    { document }: RunningConfig,
-    { force = false }: Partial<ChangeOptions> = {},
-  ): Promise<RequestedConfig> {
+  async #readFile({ document }: RunningConfig): Promise<RequestedConfig> {
     const { configPath } = this.#origin;
     if (configPath === undefined) return { kind: "asked", sections: document };
     const read = await (await import("./config_file.ts")).readSections(configPath);
-    if (read.kind === "refused") return read;
-    const isRolledBack = read.digest === this.#file?.digest && this.#file.replacement !== undefined;
-    if (!isRolledBack || force) return { kind: "asked", sections: read.sections, fileDigest: read.digest };
-    this.options.log({ kind: "config_file_rolled_back", path: configPath });
-    return { kind: "asked", sections: document };
+    return read.kind === "refused" ? read : { kind: "asked", sections: read.sections, fileDigest: read.digest };
   }
 
   #enqueueChange(request: ConfigRequest, options: ChangeOptions, restartAll: boolean): Promise<ChangeOutcome> {
     const result = this.#queue.run(() => this.#validateAndApplyChange(request, options, restartAll));
     return result.then((outcome) => {
-      if (options.dryRun !== true && outcome.kind === "refused") this.#recordAndLogRefusal(outcome, options);
+      if (options.dryRun !== true && outcome.kind === "refused") this.recordRefusal(outcome, options);
       return outcome;
     });
   }
@@ -202,26 +183,18 @@ export class Configuration {
     options: ChangeOptions,
     restartAll: boolean,
   ): Promise<ChangeOutcome> {
-    const { runningServices, isStopping } = this.options;
-    if (isStopping()) {
-      return buildRefusedChangeOutcome("stopping", "epochd is stopping and no longer accepts configuration changes");
-    }
-    if (options.ifMatch !== undefined && !options.ifMatch(this.digest, this.serviceDigests())) {
-      return buildRefusedChangeOutcome(
-        "etag_differs",
-        `the running configuration has changed (now ${this.digest}): read it again`,
-      );
-    }
+    const { runningServices } = this.options;
+    const unmet = this.checkPreconditions(options);
+    if (unmet !== undefined) return unmet;
     const wallMs = this.#wallMs();
     const given = await request(this.#running);
     if (given.kind === "refused") return this.#rememberRefusedFile(given.fileDigest, given, options);
-    const isApiEdit = ["put", "patch", "rollback"].includes(options.source);
-    const isRestore = isRestoreSource(options.source);
-    const where = isApiEdit || isRestore ? undefined : this.#origin.configPath;
+    const isApiEdit = options.source === "put" || options.source === "patch";
+    const where = isApiEdit ? undefined : this.#origin.configPath;
     const checked = validateAndDiffConfigChange(
       this.#running,
       given.sections,
-      this.#getOrigin(options),
+      this.#origin,
       where ?? "the request",
       isApiEdit,
     );
@@ -239,22 +212,17 @@ export class Configuration {
     }
     // A real reload leaves the unchanged services to the preflights of their own handoffs.
     const everyService = restartAll && options.dryRun ? { force: options.force } : undefined;
-    const refusal = isRestore
-      ? (await given.check?.(requested))?.refusal
-      : await preflightChange(runningServices, requested, diff, everyService);
+    const refusal = await preflightChange(runningServices, requested, diff, everyService);
     if (refusal !== undefined) {
       return this.#rememberRefusedFile(given.fileDigest, { kind: "refused", refusal }, options);
     }
     if (options.dryRun === true) return await this.#buildDryRunResult(diff, requested, restartAll);
-    const file = isRestore
-      ? await this.#saveRestoredConfig(requested, diff, options)
-      : isApiEdit && (options.persist ?? requested.config.persist)
-      ? await this.#saveToConfigFile(requested, options)
+    const file = isApiEdit && (options.persist ?? requested.config.persist)
+      ? await this.#saveToConfigFile(requested)
       : undefined;
     if (file?.kind === "refused") return file;
     if (given.fileDigest !== undefined) {
-      const isWrittenByEpochd = given.fileDigest === this.#file?.digest ? this.#file.isWrittenByEpochd : undefined;
-      await this.#setFile({ digest: given.fileDigest, written: requested.written, isWrittenByEpochd });
+      this.#file = { digest: given.fileDigest, written: requested.written };
       this.#refusedFile = undefined;
     }
     this.#logApplied(this.#buildResult(diff, restartAll, {}, false, requested), options);
@@ -280,39 +248,7 @@ export class Configuration {
     return outcome;
   }
 
-  #getOrigin({ source }: ChangeOptions): ConfigOrigin {
-    return { ...this.#origin, allowsMissingFiles: isRestoreSource(source) };
-  }
-
-  /**
-   * Writes restored settings to epochd.yaml only on request, or if epochd has written its content and can write it again.
-   * A file that someone else maintains stays as it is, and its content is recorded as rolled back.
-   */
-  async #saveRestoredConfig(requested: RunningConfig, diff: ConfigDiff, options: ChangeOptions): Promise<SaveResult> {
-    const file = this.#file;
-    if (options.persist ?? (requested.config.persist && file?.isWrittenByEpochd)) {
-      const saved = await this.#saveToConfigFile(requested, options);
-      if (saved.kind === "kept" || options.persist) return saved;
-    }
-    if (file === undefined) return { kind: "kept" };
-    const [before, after] = [this.#running, requested].map(({ written }) =>
-      listChangedNames(diffConfigs(file.written, written))
-    ) as [string[], string[]];
-    // Undoing a change that was never saved says nothing about the file.
-    const isRolledBack = after.length > 0 &&
-      (file.replacement !== undefined || listChangedNames(diff).some((name) => !before.includes(name)));
-    await this.#setFile({ ...file, replacement: isRolledBack ? requested.document : undefined });
-    return { kind: "kept" };
-  }
-
-  async #setFile(file: KnownFile): Promise<void> {
-    this.#file = file;
-    const { written: _, ...record } = file;
-    const configFile: FileRecord | undefined = record.isWrittenByEpochd || record.replacement ? record : undefined;
-    await this.options.journal.update((journal) => ({ ...journal, configFile }));
-  }
-
-  async #saveToConfigFile(requested: RunningConfig, options: ChangeOptions): Promise<SaveResult> {
+  async #saveToConfigFile(requested: RunningConfig): Promise<SaveResult> {
     const { configPath } = this.#origin;
     if (configPath === undefined || this.#file === undefined) {
       const nothing = isUnchanged(diffConfigs(this.#running.written, requested.written));
@@ -324,9 +260,9 @@ export class Configuration {
       );
     }
     const { writeBack } = await import("./config_file.ts");
-    const written = await writeBack(configPath, this.#file, requested, this.#getOrigin(options));
+    const written = await writeBack(configPath, this.#file, requested, this.#origin);
     if (written.kind === "refused") return written;
-    await this.#setFile(written.kind === "same" ? { ...this.#file, replacement: undefined } : written.file);
+    if (written.kind === "written") this.#file = written.file;
     return { kind: "kept", document: written.kind === "same" ? undefined : written.document };
   }
 
@@ -353,15 +289,10 @@ export class Configuration {
         continue;
       }
       if (action !== "none") runningServices.updateSettings(name, service);
-      if (isRestoreSource(options.source) || (!restartAll && action !== "hot_restart")) continue;
-      const { force = false, source, exceptService } = options;
-      if (name === exceptService) continue;
-      const triggered = runningServices.trigger(name, toTriggerSource(source), {
-        force,
-        gated: needsFleetGateApproval(source),
-        isSettingsChange: !restartAll,
-      });
-      if (triggered !== undefined) requests[name] = triggered.request;
+      if (!restartAll && action !== "hot_restart") continue;
+      const change = toRequestedChange(options.source, name, diff);
+      const request = await runningServices.request(name, { ...change, force: options.force });
+      if (request !== undefined) requests[name] = request;
     }
     return requests;
   }
@@ -392,7 +323,8 @@ export class Configuration {
     });
   }
 
-  #recordAndLogRefusal({ refusal }: ChangeRefused, options: ChangeOptions): void {
+  /** Adds a refused change or rollback to the history and the log. */
+  recordRefusal({ refusal }: ChangeRefused, options: ChangeOptions): void {
     const { who, source, reason } = options;
     const { name, detail } = refusal;
     const entry = { kind: "refusal", at: new Date(this.#wallMs()).toISOString(), who, reason, source } as const;
@@ -423,19 +355,14 @@ export class Configuration {
   }
 }
 
-function isRestoreSource(source: ConfigSource): boolean {
-  return source === "rollback" || source === "failed_rollback" || source === "probation";
-}
-
-function listChangedNames({ changes, added, removed }: ConfigDiff): string[] {
-  return [...changes.map(({ field }) => field), ...added, ...removed];
-}
-
-/** Whether a change from this source needs the fleet gate's approval. A reload bypasses the gate, as SIGHUP does. */
-function needsFleetGateApproval(source: ConfigSource): boolean {
-  return source === "file" || source === "put" || source === "patch";
-}
-
-function toTriggerSource(source: ConfigSource): TriggerSource {
-  return source === "signal" ? "signal" : source === "file" ? "config" : "api";
+function toRequestedChange(source: ConfigSource, service: string, { changes }: ConfigDiff): RequestedChange {
+  if (source === "signal" || source === "reload") {
+    return { kind: "restart", source: source === "signal" ? source : "api" };
+  }
+  const hasNewBootstrapPath = changes.some(({ field }) => field === `services.${service}.envoy_config`);
+  // Many hosts may watch the same epochd.yaml, so apply jitter as for a bootstrap change.
+  const timing = source === "file"
+    ? { source: "config", jitter: Math.random() } as const
+    : { source: "api", jitter: 0 } as const;
+  return { kind: "settings", ...timing, hasNewBootstrapPath };
 }

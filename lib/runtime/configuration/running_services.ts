@@ -1,9 +1,6 @@
 import type { ServiceConfig } from "../../settings/service_config.ts";
-import type { Trigger, TriggerSource } from "../../core/model/event.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
-
-/** The flags of the restart that a preflight is for. */
-export type PreflightOptions = Partial<Pick<Trigger, "force" | "cold">>;
+import type { RequestedChange, RequestOptions } from "../../core/model/desired.ts";
 
 /** The operations that a configuration change performs on running services. */
 export interface RunningServices {
@@ -13,7 +10,7 @@ export interface RunningServices {
    */
   getServiceState(name: string): "absent" | "running" | "leaving" | "ended";
   /** Runs the preflight checks for this configuration without starting an epoch. */
-  preflight(name: string, config: ServiceConfig, options?: PreflightOptions): Promise<Refusal | undefined>;
+  preflight(name: string, config: ServiceConfig, options?: RequestOptions): Promise<Refusal | undefined>;
   /** Returns the serving epoch's open connections, or undefined if they are unknown. */
   countActiveConnections(name: string): Promise<number | undefined>;
   /** Updates a service's settings. Dynamic settings apply immediately, and the others with the next epoch. */
@@ -22,9 +19,6 @@ export interface RunningServices {
   add(name: string, config: ServiceConfig): Promise<string | undefined>;
   /** Drains and removes a service. */
   remove(name: string): void;
-  trigger(
-    name: string,
-    source: TriggerSource,
-    options: { readonly force: boolean; readonly gated: boolean; readonly isSettingsChange?: boolean },
-  ): { readonly request: string } | undefined;
+  /** Submits a request. Resolves to its id once it is queued, or to undefined if the service does not exist. */
+  request(name: string, request: RequestedChange & RequestOptions): Promise<string | undefined>;
 }

@@ -4,11 +4,10 @@
  * @module
  */
 
-import type { Sections } from "../../config/load.ts";
 import type { Exit } from "../../core/model/epoch.ts";
-import type { BinaryReference, RolledBackFile, RolledBackFiles } from "../../core/model/probation.ts";
 import type { HandoffRecord } from "../../observe/handoff_history/handoff_tracker.ts";
 import type { Revision } from "../rollback/revision.ts";
+import type { Override } from "../../core/model/inputs.ts";
 
 /** An entry without its ID. `at` is in ISO 8601. */
 export type NewEntry =
@@ -38,40 +37,37 @@ export type NewEntry =
 /** IDs increase with time, and are shared by all kinds of entries and by all supervisors of the state directory. */
 export type Entry = NewEntry & { readonly id: number };
 
-/** A rolled-back binary, and the one that runs instead. The digests are SHA-256 hashes. */
-export interface BinaryRecord {
-  readonly rolledBack: RolledBackFile;
-  readonly lastGood: BinaryReference;
-  /** How many supervisors have started since an epoch with the last good binary was LIVE. */
-  readonly starts: number;
+/** What is saved about one input. A binary is identified by its SHA-256. */
+export interface InputRecord {
+  readonly lastGood?: string;
+  readonly override?: Override;
+  /** The path in the settings at the time. */
+  readonly path?: string;
 }
 
-/** The last good plan of the directory's service, and the files whose content it replaces. */
-export interface LastGoodRecord {
-  /** The file name of the bootstrap's snapshot. */
-  readonly snapshot?: string;
-  readonly rolledBack: Pick<RolledBackFiles, "bootstrap">;
-  /** How many supervisors have started since an epoch with that snapshot was LIVE. */
-  readonly starts: number;
-  /** By slot, because each container of a pod has its own binary. */
-  readonly binaries?: Readonly<Record<string, BinaryRecord | undefined>>;
+/** The inputs that each container of a pod has for itself. */
+export interface SlotRecord {
+  readonly binary?: InputRecord;
+  readonly flags?: InputRecord;
+  /** By SHA-256: the path outside the store from which a binary has served. Its copy needs no signature. */
+  readonly servedFrom?: Readonly<Record<string, string>>;
+  /** The SHA-256 behind a digest that was derived from a file's stat. */
+  readonly installed?: { readonly digest: string; readonly sha256: string };
 }
 
-/** Who wrote one content of epochd.yaml, or what runs instead of it. */
-export interface FileRecord {
-  /** The SHA-256 of that content. The record means nothing once the file has another. */
-  readonly digest: string;
-  readonly isWrittenByEpochd?: true;
-  /** The document that replaces the content, if that was rolled back. */
-  readonly replacement?: Sections;
+/** The overrides and the last good plan of the directory's service. */
+export interface PlanRecord {
+  readonly bootstrap?: InputRecord;
+  readonly slots?: Readonly<Record<string, SlotRecord>>;
+  /** Under a gate: how many supervisors have started since an approved bootstrap was LIVE. */
+  readonly starts?: number;
 }
 
-/** The two records are no entries, because they must last however many entries follow. */
+/** `plans` is no entry, because it must last however many entries follow. */
 export interface Journal {
   /** Newest first. */
   readonly entries: readonly Entry[];
-  readonly lastGood?: LastGoodRecord;
-  readonly configFile?: FileRecord;
+  readonly plans?: PlanRecord;
 }
 
 /** Holds the journal of one state directory. Its methods run in the order of the calls, and report their own errors. */

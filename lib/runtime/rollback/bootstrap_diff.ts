@@ -5,7 +5,7 @@
  */
 
 import { createTwoFilesPatch } from "diff";
-import type { BootstrapDiff } from "./differences.ts";
+import type { BootstrapDiff } from "./revision.ts";
 
 /** Limits of a diff, which is computed on the event loop. */
 const MAX_BOOTSTRAP_BYTES = 4_194_304;

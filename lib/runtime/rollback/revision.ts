@@ -4,15 +4,14 @@
  * @module
  */
 
+import { formatDuration } from "../../base/duration.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
-import { getValueAtPath } from "../../config/file/edits.ts";
-import { mergePatch } from "../../config/file/merge_patch.ts";
-import type { Sections } from "../../config/load.ts";
-import { diffConfigs, getServiceAction } from "../../config/rules/lifecycle.ts";
+import { diffConfigs, type FieldChange } from "../../config/rules/lifecycle.ts";
 import type { PodSlot } from "../../core/model/pod_slot.ts";
 import { shortDigest } from "../../observe/format.ts";
-import { serviceFieldDescriptions } from "../../settings/service_schema.ts";
 import { summariseDiff } from "../configuration/config_summary.ts";
+import { FLAG_SETTINGS, listDifferentFlags } from "../../core/desired/sync.ts";
+import { decodeFlags } from "../../core/model/inputs.ts";
 
 export interface RevisionBinary {
   readonly sha256: string;
@@ -23,20 +22,17 @@ export interface RevisionBinary {
 
 /** What one service's Envoy ran. */
 export interface ServiceRevision {
-  /** The file name of the bootstrap's snapshot, which starts with its SHA-256. */
-  readonly snapshot: string;
+  /** The SHA-256 of the bootstrap. */
+  readonly bootstrap: string;
   readonly binary: RevisionBinary;
+  /** See `encodeFlags`. */
+  readonly flags: string;
   readonly slot?: PodSlot;
 }
 
-export interface RevisionSettings {
-  /** The settings as the user wrote them. */
-  readonly document: Sections;
-  /** The settings in effect, including flags and defaults. */
+export interface RevisionContent {
+  /** The settings in effect. They are recorded for the history, and no rollback restores them. */
   readonly written: SerializedConfig;
-}
-
-export interface RevisionContent extends RevisionSettings {
   /** Lacks the services that have never been LIVE. */
   readonly services: Readonly<Record<string, ServiceRevision>>;
 }
@@ -52,133 +48,111 @@ export interface Revision extends RevisionContent {
   /** A summary of the differences from the previous revision. */
   readonly why: string;
   readonly reason?: string;
-  /** The parts (see `listChangedParts`) that were rolled back, automatically or on request. */
+  /** The services whose plans were rolled back, automatically or on request. */
   readonly rolledBack?: readonly string[];
 }
 
-/** The part that holds the settings outside `services`. No service can have this name. */
-const SUPERVISOR_PART = "*";
-
-export const SERVICE_KEYS = serviceFieldDescriptions.map(({ key }) => key);
-export const HOT_RESTART_KEYS = serviceFieldDescriptions.filter(({ lifecycle }) => lifecycle === "hot-restart")
-  .map(({ key }) => key);
-
-/** Returns the SHA-256 of a service's bootstrap. */
-export function getBootstrapDigest({ snapshot }: ServiceRevision): string {
-  return snapshot.slice(0, 64);
+/** What differs between two plans of a service. Each field is absent if that is the same. */
+export interface ServiceDifference {
+  /** The SHA-256 of the two bootstraps. A dry run has either their unified `diff` or the reason why not. */
+  readonly bootstrap?: { readonly from: string; readonly to: string } & BootstrapDiff;
+  readonly binary?: { readonly from: RevisionBinary; readonly to: RevisionBinary };
+  readonly slot?: { readonly from?: PodSlot; readonly to?: PodSlot };
 }
 
-/** Returns `into` with the given settings of one service as they are in `from`. */
-export function copyServiceSettings(
-  into: RevisionSettings,
-  from: RevisionSettings,
-  service: string,
-  keys: readonly string[],
-): RevisionSettings {
-  return copySettings(into, from, keys.map((key) => ["services", service, key]));
+export interface BootstrapDiff {
+  readonly diff?: string;
+  readonly whyNoDiff?: string;
 }
 
-/** Returns `into` with the settings at `paths`, such as `["api", "listen"]`, as they are in `from`. */
-export function copySettings(
-  into: RevisionSettings,
-  from: RevisionSettings,
-  paths: readonly (readonly string[])[],
-): RevisionSettings {
-  const toPatch = (path: readonly string[], source: unknown) =>
-    path.reduceRight<unknown>((inner, key) => ({ [key]: inner }), getValueAtPath(source, path) ?? null);
-  const copy = (base: unknown, source: unknown) => paths.map((path) => toPatch(path, source)).reduce(mergePatch, base);
+/** Compares two plans of a service, apart from their flags. */
+export function compareServiceRevisions(from: ServiceRevision, to: ServiceRevision): ServiceDifference {
   return {
-    document: copy(into.document, from.document) as Sections,
-    written: copy(into.written, from.written) as SerializedConfig,
+    bootstrap: from.bootstrap === to.bootstrap ? undefined : { from: from.bootstrap, to: to.bootstrap },
+    binary: from.binary.sha256 === to.binary.sha256 ? undefined : { from: from.binary, to: to.binary },
+    slot: from.slot === to.slot ? undefined : { from: from.slot, to: to.slot },
   };
 }
 
-/** Returns the names of the services that differ, and `*` if a setting of the supervisor does. */
-export function listChangedParts(one: RevisionContent, other: RevisionContent): readonly string[] {
-  const { changes, added, removed } = diffConfigs(one.written, other.written);
-  const files = Object.keys({ ...one.services, ...other.services }).filter((name) =>
-    describeFileChanges(one.services[name], other.services[name]).length > 0
-  );
-  return [...new Set([...changes.map(({ service = SUPERVISOR_PART }) => service), ...added, ...removed, ...files])];
+/** Returns the flags that differ between two plans of a service, as changes of their settings. */
+export function compareFlags(service: string, from: ServiceRevision, to: ServiceRevision): readonly FieldChange[] {
+  return listDifferentFlags(from.flags, to.flags).map((key) => {
+    const [running, asked] = [from, to].map(({ flags }) => decodeFlags(flags)[key])
+      .map((value) => typeof value === "number" ? formatDuration(value) : value);
+    return { field: `services.${service}.${FLAG_SETTINGS[key]}`, service, running, asked, lifecycle: "hot-restart" };
+  });
 }
 
-/** Whether a service needs a new epoch to get from one content to the other. */
-export function needsNewEpoch(from: RevisionContent, to: RevisionContent, service: string): boolean {
-  return describeFileChanges(from.services[service], to.services[service]).length > 0 ||
-    getServiceAction(diffConfigs(from.written, to.written), service) === "hot_restart";
+/** Whether a service runs the same in both, or in neither. */
+export function isSameServiceRevision(one: ServiceRevision | undefined, other: ServiceRevision | undefined): boolean {
+  if (one === undefined || other === undefined) return one === other;
+  return one.flags === other.flags && Object.values(compareServiceRevisions(one, other)).every((part) => !part);
 }
 
 /** Lists the differences for the history, such as `edge: bootstrap 3f9c0a1b2c3d to 77aa01c4d2e0`. */
 export function summariseChanges(from: RevisionContent, to: RevisionContent): readonly string[] {
-  const files = Object.entries(to.services).flatMap(([name, service]) => {
-    const before = from.services[name];
-    return before === undefined ? [] : describeFileChanges(before, service).map((text) => `${name}: ${text}`);
-  });
-  return [...files, ...summariseDiff(diffConfigs(from.written, to.written))];
+  const pairs = Object.entries(to.services).filter(([name]) => name in from.services)
+    .map(([name, after]) => [name, from.services[name]!, after] as const);
+  const files = pairs.flatMap(([name, before, after]) =>
+    formatDifference(compareServiceRevisions(before, after), "to").map((text) => `${name}: ${text}`)
+  );
+  // Flags count once they run, not when they are set.
+  const diff = diffConfigs(from.written, to.written);
+  const settings = diff.changes.filter(({ field }) =>
+    !Object.values(FLAG_SETTINGS).some((key) => field.endsWith(`.${key}`))
+  );
+  return [
+    ...files,
+    ...summariseDiff({ ...diff, changes: [...pairs.flatMap((pair) => compareFlags(...pair)), ...settings] }),
+  ];
 }
 
-/** Formats a binary as its short digest, followed by its version if that is known. */
-export function formatBinary({ sha256, version }: RevisionBinary): string {
+/** Formats each part of a difference, with `arrow` between the two values. */
+export function formatDifference({ bootstrap, binary, slot }: ServiceDifference, arrow: string): readonly string[] {
+  return [
+    bootstrap && `bootstrap ${shortDigest(bootstrap.from)} ${arrow} ${shortDigest(bootstrap.to)}`,
+    binary && `binary ${formatBinary(binary.from)} ${arrow} ${formatBinary(binary.to)}`,
+    slot && `slot ${slot.from ?? "none"} ${arrow} ${slot.to ?? "none"}`,
+  ].filter((text) => text !== undefined);
+}
+
+function formatBinary({ sha256, version }: RevisionBinary): string {
   return `${shortDigest(sha256)}${version === undefined ? "" : ` (${version})`}`;
 }
 
-function describeFileChanges(from: ServiceRevision | undefined, to: ServiceRevision | undefined): readonly string[] {
-  if (from === undefined || to === undefined) return from === to ? [] : ["presence"];
-  return [
-    from.snapshot !== to.snapshot && `bootstrap ${shortDigest(from.snapshot)} to ${shortDigest(to.snapshot)}`,
-    from.binary.sha256 !== to.binary.sha256 && `binary ${formatBinary(from.binary)} to ${formatBinary(to.binary)}`,
-    from.slot !== to.slot && `slot ${from.slot ?? "none"} to ${to.slot ?? "none"}`,
-  ].filter((text) => text !== false);
-}
-
 /**
- * Returns the revision that undoes the last change: the newest that differs from `current` and was not rolled back.
+ * Returns the revision that undoes the last change: the newest in which one of the `running` services had another plan,
+ * and that was not rolled back.
  *
  * @param revisions Newest first.
- * @param service Consider only this service's changes.
  */
 export function findUndoTarget(
   revisions: readonly Revision[],
-  current: RevisionContent,
-  service?: string,
+  running: RevisionContent["services"],
 ): Revision | undefined {
-  const isInScope = (parts: readonly string[]) => service === undefined ? parts.length > 0 : parts.includes(service);
-  return revisions.find((revision) =>
-    !isInScope(revision.rolledBack ?? []) && isInScope(listChangedParts(current, revision))
+  const names = Object.keys(running);
+  return revisions.find(({ services, rolledBack = [] }) =>
+    !names.some((name) => rolledBack.includes(name)) &&
+    names.some((name) => name in services && !isSameServiceRevision(services[name], running[name]))
   );
 }
 
 /**
- * Marks what the revisions after `target` changed as rolled back.
+ * Marks the revisions in which a service ran something else than `restored`, back to the one that is restored.
  *
- * @param newestId The newest revision when the rollback began.
- * @param isRestored Whether the rollback has restored a part.
+ * @param targetId That revision. By default it is the newest with this plan, and without one only the newest is marked.
  */
-export function markRolledBackTo(
+export function markRolledBack(
   revisions: readonly Revision[],
-  target: Revision,
-  newestId: number,
-  isRestored: (part: string) => boolean,
+  service: string,
+  restored: ServiceRevision,
+  targetId?: number,
 ): readonly Revision[] {
+  const isRestored = ({ services }: Revision) => isSameServiceRevision(services[service], restored);
+  const afterId = targetId ?? (revisions.find(isRestored) ?? revisions[1])?.id ?? 0;
   return revisions.map((revision) =>
-    revision.id > target.id && revision.id <= newestId
-      ? addMarks(revision, listChangedParts(revision, target).filter(isRestored))
+    revision.id > afterId && !isRestored(revision)
+      ? { ...revision, rolledBack: [...new Set([...revision.rolledBack ?? [], service])] }
       : revision
   );
-}
-
-/** Marks the revisions of a service since it last ran the epoch of `restored`. If it never has, marks the newest. */
-export function markEpochRolledBack(
-  revisions: readonly Revision[],
-  restored: RevisionContent,
-  service: string,
-): readonly Revision[] {
-  const found = revisions.findIndex((revision) => !needsNewEpoch(revision, restored, service));
-  const count = found === -1 ? 1 : found;
-  return revisions.map((revision, at) => at < count ? addMarks(revision, [service]) : revision);
-}
-
-function addMarks(revision: Revision, parts: readonly string[]): Revision {
-  const rolledBack = [...new Set([...revision.rolledBack ?? [], ...parts])];
-  return rolledBack.length === 0 ? revision : { ...revision, rolledBack };
 }

@@ -1,22 +1,20 @@
 import { TaskQueue } from "../../base/task_queue.ts";
-import { type Epoch, extractEnvoyReleaseNumber, type Plan, snapshotName } from "../../core/model/epoch.ts";
-import type { TriggerSource } from "../../core/model/event.ts";
+import { type Epoch, extractEnvoyReleaseNumber, type Plan } from "../../core/model/epoch.ts";
 import type { PodSlot } from "../../core/model/pod_slot.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { AppliedChange } from "../configuration/configuration.ts";
 import type { RollbackServices } from "./ports.ts";
 import {
-  copyServiceSettings,
-  HOT_RESTART_KEYS,
-  listChangedParts,
-  markEpochRolledBack,
+  markRolledBack,
   type Revision,
   type RevisionContent,
-  type RevisionSettings,
   type ServiceRevision,
   summariseChanges,
 } from "./revision.ts";
 import { getNextId, type JournalStore, listRevisions, putEntries } from "../journal/journal.ts";
+import type { SerializedConfig } from "../../config/fields/serialize.ts";
+import { isSamePlan } from "../../core/model/inputs.ts";
+import type { TriggerSource } from "../../core/model/desired.ts";
 
 /** Why a revision is added. */
 export interface Cause extends Pick<Revision, "source" | "who" | "reason"> {
@@ -26,12 +24,14 @@ export interface Cause extends Pick<Revision, "source" | "who" | "reason"> {
   readonly changeId?: string;
   /** Precedes the summary of the differences. */
   readonly title?: string;
+  /** The revision that `epochd rollback` restores. */
+  readonly targetId?: number;
 }
 
 export interface RevisionHistoryOptions {
   readonly journal: JournalStore;
-  readonly services: Pick<RollbackServices, "getServingEpoch" | "getLastGoodPlan" | "hashBinary">;
-  readonly getSettings: () => RevisionSettings;
+  readonly services: Pick<RollbackServices, "getService" | "hashBinary">;
+  readonly getSettings: () => SerializedConfig;
   readonly findRequester: (
     source: TriggerSource | "join",
     requests: readonly string[],
@@ -43,23 +43,19 @@ interface Attempt {
   readonly source: TriggerSource | "join" | "start";
   readonly requests: readonly string[];
   readonly wallMs: number;
-  /** The settings of its preflight. */
-  readonly settings: RevisionSettings;
 }
 
 interface TrackedService {
   /** The epoch that last became LIVE. */
   epoch?: Epoch;
   attempt?: Attempt;
-  /** The settings with which the serving and the last good plan were made, by `Plan.key`. */
-  readonly settingsByPlan: Map<string, RevisionSettings>;
   /** The change that added the service, until it is LIVE. */
   addedBy?: Cause;
   /** The failed probation that is being rolled back. */
   failure?: { readonly why: string; readonly wallMs: number };
 }
 
-/** Adds a revision whenever a change takes effect. Settings that need a new epoch count only once that is LIVE. */
+/** Adds a revision whenever a change takes effect. */
 export class RevisionHistory {
   readonly #services = new Map<string, TrackedService>();
   readonly #causesByRequest = new Map<string, Cause>();
@@ -85,32 +81,28 @@ export class RevisionHistory {
     return this.#captureRunning()();
   }
 
-  /** Returns the settings with which the serving or the last good plan was made. */
-  findSettingsOf(service: string, plan: Plan | undefined): RevisionSettings | undefined {
-    return plan && this.#services.get(service)?.settingsByPlan.get(plan.key);
-  }
-
-  /** Returns the plan that last became LIVE, even if its epoch has died. */
-  findLastLivePlan(service: string): Plan | undefined {
-    return this.#services.get(service)?.epoch?.plan;
-  }
-
   readonly observe = ({ service: name, wallMs, fact }: RecordedFact): void => {
     switch (fact.kind) {
       case "handoff_began":
-        return this.#beginAttempt(name, { source: fact.source, requests: fact.requests, wallMs });
+        this.#track(name).attempt = { source: fact.source, requests: fact.requests, wallMs };
+        return;
       case "start_began": {
         // A takeover between slots has already been announced as a handoff.
         const { source = "start" } = this.#track(name).attempt ?? {};
         if ((source !== "start" && source !== "join") || (fact.cause !== "first" && fact.cause !== "join")) return;
-        return this.#beginAttempt(name, { source: fact.cause === "join" ? "join" : "start", requests: [], wallMs });
+        this.#track(name).attempt = { source: fact.cause === "join" ? "join" : "start", requests: [], wallMs };
+        return;
       }
+      case "handoff_live":
+        // After a hand-back, or for a request that has joined a handoff, no epoch has taken the cause.
+        return void this.#takeCause(fact.requests);
       case "epoch_live":
         return this.#onEpochLive(name, wallMs);
       case "handoff_failed":
         this.#track(name).attempt = undefined;
         return this.#onRequestsFailed(fact.requests);
       case "trigger_dropped":
+      case "request_fulfilled":
         return this.#onRequestsFailed(fact.requests);
       case "probation_ended":
         this.#track(name).failure = fact.isRolledBack ? { why: fact.why, wallMs } : undefined;
@@ -126,8 +118,6 @@ export class RevisionHistory {
 
   /** Records a change of the settings now, or together with the epochs that it starts. */
   onSettingsChanged({ options: { source, who, reason }, wallMs, requests, added }: AppliedChange): void {
-    // A rollback records its own revision.
-    if (source === "rollback" || source === "failed_rollback" || source === "probation") return;
     const cause = { source, who, reason, wallMs, changeId: crypto.randomUUID() };
     this.expect(cause, requests, added);
     const hasHandoffBegun = [...this.#services.values()].some(({ attempt }) =>
@@ -145,21 +135,12 @@ export class RevisionHistory {
   /** Adds a revision if what runs has changed. Does nothing on standby or after a peer has taken over. */
   async recordIfServing(cause: Cause): Promise<void> {
     const { services } = this.options;
-    if ([...this.#services.keys()].some((name) => services.getServingEpoch(name))) await this.#record(cause);
-  }
-
-  /** Changes the stored revisions, after those that are still being written. */
-  update(change: (revisions: readonly Revision[]) => readonly Revision[]): Promise<void> {
-    return this.#queue.run(() => this.#write(change));
+    if ([...this.#services.keys()].some((name) => services.getService(name)?.newest)) await this.#record(cause);
   }
 
   #track(name: string): TrackedService {
-    if (!this.#services.has(name)) this.#services.set(name, { settingsByPlan: new Map() });
+    if (!this.#services.has(name)) this.#services.set(name, {});
     return this.#services.get(name)!;
-  }
-
-  #beginAttempt(name: string, attempt: Omit<Attempt, "settings">): void {
-    this.#track(name).attempt = { ...attempt, settings: this.options.getSettings() };
   }
 
   /** Records the dynamic settings of a change whose handoff has failed. */
@@ -175,20 +156,17 @@ export class RevisionHistory {
   }
 
   #onEpochLive(name: string, wallMs: number): void {
-    const { services, getSettings } = this.options;
-    const [tracked, epoch] = [this.#track(name), services.getServingEpoch(name)];
-    if (epoch === undefined) return;
-    const { attempt, settingsByPlan, failure } = tracked;
-    const { key } = epoch.plan;
-    const hasPreflight = attempt !== undefined && attempt.source !== "recovery" && attempt.source !== "probation";
-    if (hasPreflight || !settingsByPlan.has(key)) settingsByPlan.set(key, attempt?.settings ?? getSettings());
-    const kept = [key, services.getLastGoodPlan(name)?.key];
-    for (const other of settingsByPlan.keys()) if (!kept.includes(other)) settingsByPlan.delete(other);
-    const isAutomaticRollback = failure !== undefined && !hasPreflight;
+    const [tracked, service] = [this.#track(name), this.options.services.getService(name)];
+    const epoch = service?.newest;
+    if (service === undefined || epoch === undefined) return;
+    const { attempt, failure } = tracked;
+    const isAutomaticRollback = failure !== undefined && isSamePlan(epoch.plan, service.state.lastGood) &&
+      attempt?.source !== "rollback";
+    const requested = this.#takeCause(attempt?.requests ?? []);
     const cause = isAutomaticRollback
       ? { source: "probation", who: "epochd", title: "automatic rollback", reason: failure.why, wallMs: failure.wallMs }
-      : this.#takeCause(attempt?.requests ?? []) ?? tracked.addedBy ?? this.#buildCause(attempt, epoch.plan, wallMs);
-    this.#services.set(name, { epoch, settingsByPlan });
+      : requested ?? tracked.addedBy ?? this.#buildCause(attempt, epoch.plan, wallMs);
+    this.#services.set(name, { epoch });
     void this.#record(cause, name);
   }
 
@@ -197,28 +175,24 @@ export class RevisionHistory {
     if (source === "start") return { source, who: "epochd run", title: "start", wallMs, changeId: source };
     const { who, peer, reason } = this.options.findRequester(source, requests);
     // Several services may watch the same file.
-    const changeId = source === "bootstrap" ? plan.bootstrapDigest : source === "binary" ? plan.binaryPath : undefined;
+    const changeId = source === "bootstrap" ? plan.bootstrap : source === "binary" ? plan.binaryPath : undefined;
     return { source, who: peer ?? who, reason, wallMs, changeId };
   }
 
   /** Notes what runs now. The returned function completes it with the binaries' hashes, which can take a while. */
   #captureRunning(): () => Promise<RevisionContent> {
-    const { document, written } = this.options.getSettings();
-    let settings: RevisionSettings = { document, written };
-    const epochs = Object.keys(written.services).flatMap((name) => {
-      const { epoch } = this.#services.get(name) ?? {};
-      const started = this.findSettingsOf(name, epoch?.plan);
-      if (started !== undefined) settings = copyServiceSettings(settings, started, name, HOT_RESTART_KEYS);
-      return epoch === undefined ? [] : [[name, epoch] as const];
-    });
+    const written = this.options.getSettings();
+    const epochs = Object.keys(written.services).map((name) => [name, this.#services.get(name)?.epoch] as const);
     return async () => {
       const services: Record<string, ServiceRevision> = {};
-      for (const [name, { plan, version }] of epochs) {
-        const sha256 = await this.options.services.hashBinary(name, plan.binaryDigest);
-        const binary = { sha256, path: plan.binaryPath, version: extractEnvoyReleaseNumber(version) };
-        services[name] = { snapshot: snapshotName(plan), binary, slot: written.services[name]!.slot as PodSlot };
+      for (const [name, epoch] of epochs) {
+        if (epoch === undefined) continue;
+        const { plan: { bootstrap, flags, binary: digest, binaryPath: path }, version } = epoch;
+        const sha256 = await this.options.services.hashBinary(name, digest);
+        const binary = { sha256, path, version: extractEnvoyReleaseNumber(version) };
+        services[name] = { bootstrap, binary, flags, slot: written.services[name]!.slot as PodSlot };
       }
-      return { ...settings, services };
+      return { written, services };
     };
   }
 
@@ -230,9 +204,11 @@ export class RevisionHistory {
       const running = await readRunning();
       await this.#write((before, id) => {
         const content = withServicesStillStarting(running, before[0]);
-        const isUnchanged = before[0] !== undefined && listChangedParts(before[0], content).length === 0;
-        if (isUnchanged) return before;
-        const revisions = cause.source === "probation" ? markEpochRolledBack(before, content, service!) : before;
+        if (before[0] !== undefined && isSameContent(before[0], content)) return before;
+        const isRollback = service !== undefined && (cause.source === "probation" || cause.source === "rollback");
+        const revisions = isRollback
+          ? markRolledBack(before, service, content.services[service]!, cause.targetId)
+          : before;
         if (this.#belongsToNewest(revisions, cause, service)) return this.#extendNewest(revisions, content, service);
         this.#newest = { id, cause, atMs, services: new Set(service === undefined ? [] : [service]) };
         return [{ ...buildRevision(id, cause, content, revisions[0]), at: new Date(atMs).toISOString() }, ...revisions];
@@ -259,6 +235,10 @@ export class RevisionHistory {
       putEntries(journal, ...change(listRevisions(journal), getNextId(journal)))
     );
   }
+}
+
+function isSameContent(one: RevisionContent, other: RevisionContent): boolean {
+  return summariseChanges(one, other).length === 0 && Object.keys(other.services).every((name) => name in one.services);
 }
 
 /** Assumes that a service that is not LIVE yet will run what it ran under the previous supervisor. */

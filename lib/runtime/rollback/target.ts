@@ -4,136 +4,88 @@
  * @module
  */
 
-import { splitFieldPath } from "../../config/file/edits.ts";
 import { buildRefusedChangeOutcome, type ChangeRefused } from "../../config/rules/change.ts";
-import { diffConfigs } from "../../config/rules/lifecycle.ts";
+import { findUndoTarget, isSameServiceRevision, type Revision, type RevisionContent } from "./revision.ts";
 import type { RollbackServices } from "./ports.ts";
-import {
-  copyServiceSettings,
-  copySettings,
-  findUndoTarget,
-  listChangedParts,
-  type Revision,
-  type RevisionContent,
-  SERVICE_KEYS,
-} from "./revision.ts";
 
 /** A revision's ID, or a binary: a prefix of a stored binary's digest, or `installed`. */
 export const TARGET_PATTERN = "^([1-9][0-9]{0,6}|[0-9a-f]{8,64}|installed)$";
 export const TARGET_EXPECTED = "an ID from `epochd history`, 8 to 64 hex digits from `epochd binaries`, or installed";
 
+/** The plans of some services. */
+export type Plans = RevisionContent["services"];
+
 export interface Target {
   readonly kind: "target";
-  /** What is to run after the rollback. */
-  readonly content: RevisionContent;
-  /** The settings that differ in the revision, but keep their current values. */
-  readonly kept?: readonly string[];
+  /** What these services are to run. The others are left alone. */
+  readonly plans: Plans;
   /** Absent if only a binary is restored. */
   readonly revision?: Revision;
-  /** The only service that is rolled back. */
-  readonly service?: string;
 }
 
 /**
- * Resolves `--to` and `--service`.
+ * Resolves `--to` for the services in `running`.
  *
- * @param current The serving bootstraps and binaries, with the running configuration.
+ * @param changing The services that are applying a change. That is the last change, so by default it is cancelled.
  */
 export async function chooseTarget(
-  { to, service }: { readonly to?: string; readonly service?: string },
-  current: RevisionContent,
+  to: string | undefined,
+  running: Plans,
+  changing: readonly string[],
   revisions: readonly Revision[],
   services: Pick<RollbackServices, "findBinaryByName">,
 ): Promise<Target | ChangeRefused> {
-  const names = Object.keys(current.written.services);
-  if (service !== undefined && !names.includes(service)) {
-    return buildRefusedChangeOutcome("unknown_service", `no service ${service}, expected one of: ${names.join(", ")}`);
+  if (to !== undefined && to.length >= 8) return await chooseBinary(to, running, services);
+  const pick = (plans: Plans, isPicked: (name: string) => boolean) =>
+    Object.fromEntries(Object.entries(plans).filter(([name]) => name in running && isPicked(name)));
+  if (to === undefined && changing.length > 0) {
+    return { kind: "target", plans: pick(running, (name) => changing.includes(name)), revision: revisions[0] };
   }
-  if (to !== undefined && to.length >= 8) return await chooseBinary(to, service, current, services);
-  const revision = to === undefined
-    ? findUndoTarget(revisions, current, service)
-    : revisions.find(({ id }) => String(id) === to);
-  if (revision === undefined) {
-    const detail = to === undefined
-      ? `there is no earlier revision${service === undefined ? "" : ` of ${service}`} that was not rolled back; ` +
-        "see `epochd history`"
-      : `revision ${to} is not in the history, expected one of: ${revisions.map(({ id }) => id).join(", ")}`;
+  const revision = to === undefined ? findLastChange(running, revisions) : findById(to, revisions);
+  if (revision.kind === "refused") return revision;
+  const { services: plans, id } = revision;
+  const chosen = pick(plans, (name) => to !== undefined || !isSameServiceRevision(plans[name], running[name]));
+  if (Object.keys(chosen).length > 0) return { kind: "target", plans: chosen, revision };
+  const detail = `service ${Object.keys(running).join(", ")} did not run in revision ${id}`;
+  return buildRefusedChangeOutcome("history_unknown", detail);
+}
+
+function findLastChange(running: Plans, revisions: readonly Revision[]): Revision | ChangeRefused {
+  const target = findUndoTarget(revisions, running);
+  if (target === undefined) {
+    const detail =
+      `there is no earlier revision of ${Object.keys(running).join(", ")} with another bootstrap, binary ` +
+      "or flags that was not rolled back; see `epochd history`";
     return buildRefusedChangeOutcome("history_unknown", detail);
   }
-  const [newest] = revisions;
+  const isRunning = ({ services }: Revision) =>
+    Object.entries(running).every(([name, plan]) => isSameServiceRevision(services[name], plan));
   // Someone who reacts to the errors of a bad change may not know that it is gone, and would undo a good one.
-  if (to === undefined && newest?.source === "probation" && listChangedParts(current, newest).length === 0) {
-    const detail = "nothing was changed: the last change has already been rolled back automatically; " +
-      `to undo an earlier one too, use --to ${revision.id}`;
-    return buildRefusedChangeOutcome("rollback_not_now", detail);
-  }
-  if (service !== undefined && revision.services[service] === undefined) {
-    return buildRefusedChangeOutcome("history_unknown", `service ${service} did not run in revision ${revision.id}`);
-  }
-  return { kind: "target", ...mergeRevision(current, revision, service), revision, service };
+  if (revisions[revisions.findIndex((one) => !isRunning(one)) - 1]?.source !== "probation") return target;
+  const detail = "nothing was changed: the last change has already been rolled back automatically; " +
+    `to undo an earlier one too, use --to ${target.id}`;
+  return buildRefusedChangeOutcome("rollback_not_now", detail);
 }
 
-function mergeRevision(
-  current: RevisionContent,
-  revision: Revision,
-  service: string | undefined,
-): Pick<Target, "content" | "kept"> {
-  const services = service === undefined
-    ? revision.services
-    : { ...current.services, [service]: revision.services[service]! };
-  // The pod's other container has its own settings.
-  if (isOtherSlot(current, { services })) return { content: { ...current, services } };
-  const { document, written } = service === undefined
-    ? revision
-    : copyServiceSettings(current, revision, service, SERVICE_KEYS);
-  return keepUnrestorableSettings(current, { document, written, services });
-}
-
-/**
- * Keeps the static settings, which cannot change while epochd runs, and `api.client_roles`, so that no revoked role
- * returns as a side effect. If nothing else differs, they are what the user wants to restore, and are not kept.
- */
-function keepUnrestorableSettings(current: RevisionContent, wanted: RevisionContent): Pick<Target, "content" | "kept"> {
-  const changes = diffConfigs(current.written, wanted.written).changes
-    .filter(({ field, lifecycle }) => lifecycle === "static" || field === "api.client_roles");
-  const paths = changes.map(({ field, service }) => splitFieldPath(field, service));
-  const content = { ...wanted, ...copySettings(wanted, current, paths) };
-  if (changes.length === 0 || listChangedParts(current, content).length === 0) return { content: wanted };
-  return { content, kept: changes.map(({ field }) => field) };
-}
-
-function isOtherSlot(current: RevisionContent, { services }: Pick<RevisionContent, "services">): boolean {
-  return Object.entries(services).some(([name, { slot }]) => {
-    const own = current.services[name]?.slot;
-    return slot !== undefined && own !== undefined && slot !== own;
-  });
+function findById(to: string, revisions: readonly Revision[]): Revision | ChangeRefused {
+  const detail = `revision ${to} is not in the history, expected one of: ${revisions.map(({ id }) => id).join(", ")}`;
+  return revisions.find(({ id }) => String(id) === to) ?? buildRefusedChangeOutcome("history_unknown", detail);
 }
 
 async function chooseBinary(
   name: string,
-  chosenService: string | undefined,
-  current: RevisionContent,
+  running: Plans,
   services: Pick<RollbackServices, "findBinaryByName">,
 ): Promise<Target | ChangeRefused> {
-  const names = Object.keys(current.written.services);
-  const service = chosenService ?? (names.length === 1 ? names[0] : undefined);
-  if (service === undefined) {
+  const names = Object.keys(running);
+  if (names.length !== 1) {
     const detail = `a binary belongs to one service, expected --service with one of: ${names.join(", ")}`;
     return buildRefusedChangeOutcome("unknown_service", detail);
   }
-  const running = current.services[service];
-  if (running === undefined) return refuseAsNotServing(service);
+  const service = names[0]!;
   const binary = await services.findBinaryByName(service, name);
   if ("detail" in binary) {
     return buildRefusedChangeOutcome("history_unknown", binary.detail, { service, refusal: binary.name });
   }
-  const content = { ...current, services: { ...current.services, [service]: { ...running, binary } } };
-  return { kind: "target", content, service };
-}
-
-/** Refuses a rollback because this supervisor has no serving epoch of the service. */
-export function refuseAsNotServing(service: string): ChangeRefused {
-  const detail = `nothing was changed: service ${service} has no serving epoch here; ` +
-    "if another pod or slot is serving, run the command there";
-  return buildRefusedChangeOutcome("rollback_not_now", detail, { service });
+  return { kind: "target", plans: { [service]: { ...running[service]!, binary } } };
 }

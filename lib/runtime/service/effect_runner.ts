@@ -1,14 +1,14 @@
-import type { Effect } from "../../core/model/effect.ts";
+import type { Effect, PreflightRequest } from "../../core/model/effect.ts";
 import type { EventData } from "../../core/model/event.ts";
 import { refusal } from "../../core/model/refusal.ts";
 import type {
   Admin,
-  BinarySymlinks,
   ChildProcess,
   Clock,
+  Contents,
   DrainingEpochs,
   Handoffs,
-  LastGoodStore,
+  PlanStore,
   PodState,
   Preflight,
   PreflightOutcome,
@@ -36,9 +36,8 @@ export interface ServicePorts {
   readonly successorCheck: SuccessorCheck;
   /** Writes the file that signals readiness. Absent if no such file is configured. */
   readonly marker: ReadyMarker | undefined;
-  /** Commits or reverts the binary store's symlinks. Absent if `binary_dir` is not configured. */
-  readonly links?: BinarySymlinks;
-  readonly lastGood?: LastGoodStore;
+  readonly contents: Contents;
+  readonly plans: PlanStore;
   /** Coordinates with supervisors in other pods. Absent if the base id is not shared with other supervisors. */
   readonly pods: PodState | undefined;
   /**
@@ -59,6 +58,7 @@ export class EffectRunner {
    * to run, if one arrived in the meantime.
    */
   readonly #queriesInFlight = new Map<string, (() => Promise<void>) | undefined>();
+  #backgroundCheck: AbortController | undefined;
   #isMarkerWritten: Promise<boolean> | undefined;
 
   constructor(
@@ -73,7 +73,9 @@ export class EffectRunner {
   startEffect(effect: Effect): void {
     switch (effect.kind) {
       case "preflight":
-        return this.#runPreflight(effect);
+        return void this.#runPreflight(effect);
+      case "check_plan":
+        return void this.#checkInBackground(effect);
       case "cancel_preflight":
         this.#preflights.get(effect.attempt)?.abort();
         return;
@@ -185,16 +187,17 @@ export class EffectRunner {
           this.ports.marker.remove(),
           (problem) => ({ kind: "marker", problem }),
         );
-      case "prune_snapshots":
-        this.ports.preflight.prune(effect.keepDigests).catch((error) => this.onBug(effect.kind, error));
+      case "keep_content": {
+        const pid = this.#getEnvoyPid(effect.attempt);
+        if (pid === undefined) return;
+        this.ports.contents.keep(effect.plan, pid, effect.version).catch((error) => this.onBug(effect.kind, error));
         return;
-      case "keep_binary":
-        return this.#retainBinaryForRollback(effect);
-      case "keep_links":
-      case "undo_links":
-        return this.#commitOrRevertBinarySymlinks(effect);
+      }
+      case "save_overrides":
+        this.ports.plans.saveOverrides(effect.overrides).catch((error) => this.onBug(effect.kind, error));
+        return;
       case "save_last_good":
-        this.ports.lastGood?.save(effect).catch((error) => this.onBug(effect.kind, error));
+        this.ports.plans.saveLastGood(effect.plan).catch((error) => this.onBug(effect.kind, error));
         return;
       case "set_timer":
         return this.timers.set(effect.name, effect.afterMs);
@@ -316,51 +319,38 @@ export class EffectRunner {
     this.ports.admin.drain(effect.admin, "fail_health", pid).catch((error) => this.onBug(effect.kind, error));
   }
 
-  #retainBinaryForRollback({ attempt, digest, path, keepDigests }: Extract<Effect, { kind: "keep_binary" }>): void {
-    const pid = this.#getEnvoyPid(attempt);
-    if (pid === undefined) return;
-    const problem = this.ports.processes.keepBinary({ digest, path, pid }, keepDigests);
-    if (problem !== undefined) this.submit({ kind: "binary_not_kept", attempt, problem });
-  }
-
-  #commitOrRevertBinarySymlinks(effect: Extract<Effect, { kind: "keep_links" | "undo_links" }>): void {
-    const { links } = this.ports;
-    const written = effect.kind === "keep_links"
-      ? links?.commitBinarySwitch(effect.running)
-      : links?.revertBinarySwitch(effect.why, effect.path, effect.died);
-    this.#submitResultAsEvent(effect.kind, written ?? Promise.resolve(), () => ({
-      kind: "links_written",
-      hasPendingSwitch: links?.hasPendingSwitch,
-    }));
-  }
-
-  #runPreflight(effect: Extract<Effect, { kind: "preflight" }>): void {
-    const { kind: _, attempt, joining = false, ...request } = effect;
+  async #runPreflight({ kind: _, attempt, ...request }: Extract<Effect, { kind: "preflight" }>): Promise<void> {
     const abort = new AbortController();
     this.#preflights.set(attempt, abort);
     // The successor's flags depend on the UDP listeners, so that result must arrive first.
-    Promise.all([this.ports.preflight.run({ ...request, joining }, abort.signal), this.#queryUdpListeners()])
-      .then(([outcome]) => outcome)
-      .catch((error): PreflightOutcome => {
-        this.onBug(effect.kind, error);
-        const detail = `preflight threw an exception, see the bug event in the log: ${describeError(error)}`;
-        return { kind: "refused", refusal: refusal("internal_error", detail) } satisfies PreflightOutcome;
-      })
-      .then((outcome) => {
-        this.#preflights.delete(attempt);
-        if (outcome.kind === "passed") {
-          return this.submit({
-            kind: "preflight_passed",
-            attempt,
-            plan: outcome.plan,
-            cached: outcome.cached,
-            known: outcome.known,
-            filesUnchecked: outcome.filesUnchecked,
-          });
-        }
-        const { refusal, checkedDigests } = outcome;
-        this.submit({ kind: "preflight_refused", attempt, refusal, checkedDigests });
-      });
+    const udp = this.#queryUdpListeners().catch((error) => this.onBug("query_udp_listeners", error));
+    const [outcome] = await Promise.all([this.#check(request, abort.signal), udp]);
+    this.#preflights.delete(attempt);
+    this.submit(
+      outcome.kind === "passed"
+        ? { ...outcome, kind: "preflight_passed", attempt }
+        : { ...outcome, kind: "preflight_refused", attempt },
+    );
+  }
+
+  async #checkInBackground({ kind: _, ...request }: Extract<Effect, { kind: "check_plan" }>): Promise<void> {
+    this.cancelBackgroundCheck();
+    const { signal } = this.#backgroundCheck = new AbortController();
+    const outcome = await this.#check(request, signal);
+    const refusal = outcome.kind === "refused" ? outcome.refusal : undefined;
+    if (!signal.aborted) this.submit({ kind: "plan_checked", plan: request.plan, refusal });
+  }
+
+  cancelBackgroundCheck(): void {
+    this.#backgroundCheck?.abort();
+  }
+
+  #check(request: PreflightRequest, signal: AbortSignal): Promise<PreflightOutcome> {
+    return this.ports.preflight.run(request, signal).catch((error) => {
+      this.onBug("preflight", error);
+      const detail = `preflight threw an exception, see the bug event in the log: ${describeError(error)}`;
+      return { kind: "refused", refusal: refusal("internal_error", detail) };
+    });
   }
 
   async #queryUdpListeners(): Promise<void> {

@@ -9,21 +9,20 @@ import type { AdminAddress, Exit, Plan } from "../../core/model/epoch.ts";
 import type {
   AdminState,
   Connections,
-  Content,
   IdentityResult,
   Inventory,
   RepairOutcome,
   SuccessorCheckResult,
   ValidationShortcut,
-  WatchMode,
 } from "../../core/model/event.ts";
 import type { Vitals } from "../../core/model/health.ts";
-import type { RolledBackFiles, Substitutes } from "../../core/model/probation.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
 import type { PeerObservation, PeerQuery, Published } from "../../core/model/peer_observation.ts";
-import type { ChildSignal } from "../../core/model/effect.ts";
+import type { ChildSignal, PreflightRequest } from "../../core/model/effect.ts";
 import type { Traffic } from "../../core/model/traffic.ts";
 import type { ObservedEpoch } from "../../core/model/draining.ts";
+import type { Content, Inputs, Overrides, WatchedFile } from "../../core/model/inputs.ts";
+import type { WatchMode } from "../../core/model/desired.ts";
 
 /** Source of time and timers. Deadlines use the monotonic clock, and the wall clock is only for display. */
 export interface Clock {
@@ -42,7 +41,6 @@ export interface SpawnRequest {
   readonly parent?: number;
   /** Replaces the plan's --parent-shutdown-time-s. */
   readonly terminatesParentAfterMs?: number;
-  readonly sameBinaryAsPid?: number;
 }
 
 export type SpawnResult =
@@ -71,14 +69,6 @@ export interface Processes {
   spawn(request: SpawnRequest): SpawnResult;
   /** Sets the OOM score adjustment of an Envoy that has become LIVE to that of this supervisor. */
   markServing(pid: number): void;
-  /**
-   * Retains the binary that `pid` runs for a later rollback, and drops all others except the previous one and those
-   * in `keepDigests`. Returns an error message on failure.
-   */
-  keepBinary(
-    binary: { readonly digest: string; readonly path: string; readonly pid: number },
-    keepDigests: readonly string[],
-  ): string | undefined;
 }
 
 /**
@@ -110,23 +100,6 @@ export interface Stats {
   queryTraffic(admin: AdminAddress, pid?: number): Promise<Traffic | undefined>;
 }
 
-export interface PreflightRequest extends Substitutes {
-  readonly depth: "first" | "full";
-  readonly hotRestartVersion?: string;
-  readonly provenKeys: readonly string[];
-  /**
-   * True when taking over from another supervisor, in which case an Envoy is expected to be running on this base id.
-   */
-  readonly joining: boolean;
-  /** Proceed even if xDS resources that come from files cannot be loaded again. */
-  readonly force?: boolean;
-  /**
-   * Fingerprint of the binary and bootstrap that another supervisor is already serving. If ours match, they are known
-   * to be valid.
-   */
-  readonly proven?: string;
-}
-
 export type PreflightOutcome =
   | {
     readonly kind: "passed";
@@ -135,19 +108,16 @@ export type PreflightOutcome =
     readonly known?: ValidationShortcut;
     /** Why file-based xDS resources were not checked completely. */
     readonly filesUnchecked?: string;
+    /** Why `plan` has a file's current content instead of the requested one. */
+    readonly unavailable?: string;
   }
-  | {
-    readonly kind: "refused";
-    readonly refusal: Refusal;
-    readonly checkedDigests?: { readonly bootstrapDigest: string; readonly binaryDigest: string };
-  };
+  | { readonly kind: "refused"; readonly refusal: Refusal };
 
 export interface Preflight {
   /** Runs the preflight checks. Aborting `signal` kills any processes that they started. */
   run(request: PreflightRequest, signal: AbortSignal): Promise<PreflightOutcome>;
-  /** Returns the `Plan.inputs` that a preflight would find now, without running Envoy. */
-  identifyInputs(substitutes: Substitutes): Promise<string | undefined>;
-  prune(keepDigests: readonly string[]): Promise<void>;
+  /** Returns the `Plan.referencedFiles` that a preflight would find now. */
+  fingerprintReferencedFiles(plan: Inputs): Promise<string | undefined>;
 }
 
 export interface SharedMemorySegment {
@@ -160,14 +130,17 @@ export interface VitalsReader {
   read(pid: number, admin: AdminAddress, canStopAccepting?: boolean): Promise<Vitals>;
 }
 
-/** The last good bootstrap and binary, and the files whose content they replace. */
-export interface LastGood extends Required<Pick<Substitutes, "snapshot" | "binary">> {
-  readonly rolledBack: RolledBackFiles;
+/** Saves what the next supervisor of the state directory needs. */
+export interface PlanStore {
+  saveOverrides(overrides: Overrides): Promise<void>;
+  saveLastGood(plan: Plan): Promise<void>;
 }
 
-/** Stores the last good plan for all supervisors that use the state directory. */
-export interface LastGoodStore {
-  save(lastGood: LastGood): Promise<void>;
+/** Reads the bootstrap and the binary, and keeps their content available by digest. */
+export interface Contents {
+  readFiles(): Promise<Readonly<Record<WatchedFile, Content>>>;
+  /** Stores the binary that `pid` runs for a later rollback, and deletes content that is no longer in use. */
+  keep(plan: Plan, pid: number, version: string): Promise<void>;
 }
 
 /** An Envoy process and its current or former admin address. */
@@ -207,25 +180,6 @@ export interface DrainingEpochs {
   signal(epoch: number, signal: ChildSignal): void;
   /** Resolves to whether the newest Envoy has UDP listeners, or to undefined if that is unknown. */
   hasUdpListeners(): Promise<boolean | undefined>;
-}
-
-/**
- * Keeps or reverts the binary store's `current` and `previous` symlinks after a push or rollback of the Envoy binary.
- * Methods resolve once the symlinks are written, and log any errors.
- */
-export interface BinarySymlinks {
-  /** Whether a switch has been neither committed nor reverted. */
-  readonly hasPendingSwitch: boolean;
-  /**
-   * Makes the switch to the new Envoy binary permanent and deletes old binaries. `binariesInUse` lists the binaries of
-   * epochs that are running or may be restarted.
-   */
-  commitBinarySwitch(binariesInUse: readonly string[]): Promise<void>;
-  /**
-   * Points the binary store's symlinks back at the previous Envoy binary. `servingPath` is the binary that serves
-   * instead of the failed one.
-   */
-  revertBinarySwitch(reason: string, servingPath: string | undefined, failedPath?: string): Promise<void>;
 }
 
 export interface ReadyMarker {

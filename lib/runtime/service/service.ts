@@ -1,11 +1,9 @@
 import type { Effect } from "../../core/model/effect.ts";
-import type { Epoch, Plan } from "../../core/model/epoch.ts";
-import type { EventData, Trigger } from "../../core/model/event.ts";
+import type { Epoch } from "../../core/model/epoch.ts";
+import type { EventData } from "../../core/model/event.ts";
 import type { ExitCode, Fact } from "../../core/model/fact.ts";
-import type { Substitutes } from "../../core/model/probation.ts";
-import { substitutesForRolledBackFiles } from "../../core/probation/last_good.ts";
 import type { Settings } from "../../core/model/settings.ts";
-import { type BinarySwitch, initialState, type State } from "../../core/model/state.ts";
+import { initialState, type State } from "../../core/model/state.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 import { transition } from "../../core/transition.ts";
 import { replaceBinaryIdInFact, replaceBinaryIdsInStatus } from "./shown_digests.ts";
@@ -16,6 +14,9 @@ import { currentServingEpoch } from "../../core/envoys/running.ts";
 import { EffectRunner, type ServicePorts } from "./effect_runner.ts";
 import type { Clock } from "./ports.ts";
 import { Timers } from "./timers.ts";
+import type { ChangeRequest, TakeoverRequest } from "../../core/model/desired.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
+import { desiredPlan, isSamePlan } from "../../core/model/inputs.ts";
 
 /** An entry in a service's event queue. An entry without an event only calls `onProcessed`. */
 interface QueueItem {
@@ -53,6 +54,8 @@ export class Service {
   #settings: Settings;
   #queue: QueueItem[] = [];
   #stepping = false;
+  readonly #reads = new TaskQueue();
+  readonly #planListeners: (() => void)[] = [];
   readonly #timers: Timers;
   readonly #effects: EffectRunner;
   readonly #options: ServiceOptions;
@@ -75,14 +78,26 @@ export class Service {
     this.#enqueueAndProcessQueue({ event });
   }
 
-  /** Submits a trigger. A plain restart during a handoff first reads the files, so that it can join or replace that. */
-  async trigger(trigger: Trigger): Promise<void> {
-    const { source, force, cold, takeover, rollbackTo, isSettingsChange } = trigger;
-    const isPlain = source === "api" && !(force || cold || takeover || rollbackTo || isSettingsChange);
-    const inputs = isPlain && this.#state.phase.kind === "replacing"
-      ? await this.#options.ports.preflight.identifyInputs(this.substitutes).catch(() => undefined)
-      : undefined;
-    this.submit({ kind: "trigger", trigger: { ...trigger, inputs } });
+  /** Reads the files and submits a request with them. Requests keep their order. Resolves once it is queued or refused. */
+  request(request: ChangeRequest | TakeoverRequest): Promise<void> {
+    const { clock, ports: { contents, preflight }, onBug } = this.#options;
+    return this.#reads.run(async () => {
+      const atMs = clock.nowMs();
+      const read = await contents.readFiles();
+      const { phase } = this.#state;
+      const inProgress = phase.kind === "replacing" ? phase.handoff.plan : undefined;
+      const files = {
+        ...read,
+        atMs,
+        referencedFiles: inProgress && await preflight.fingerprintReferencedFiles(inProgress),
+      };
+      this.submit("kind" in request ? { kind: "request", request, files } : { kind: "takeover", request, files });
+    }).catch((error) => onBug("reading the files for a request", error));
+  }
+
+  /** Calls `listener` whenever another plan has become desired or serves. */
+  onPlanChange(listener: () => void): void {
+    this.#planListeners.push(listener);
   }
 
   /** Terminates a draining epoch, which closes its connections. Returns a refusal if that is not possible. */
@@ -107,24 +122,18 @@ export class Service {
     return currentServingEpoch(this.#state);
   }
 
-  /** What the next handoff uses in place of files that were rolled back. */
-  get substitutes(): Substitutes {
-    return substitutesForRolledBackFiles(this.#state);
+  get state(): State {
+    return this.#state;
   }
 
-  get lastGood(): Plan | undefined {
-    return this.#state.lastGood;
-  }
-
-  /** The state of the last push or rollback of the Envoy binary, or undefined once it is permanent or reverted. */
-  get switched(): BinarySwitch["kind"] | undefined {
-    return this.#state.switched?.kind;
+  get settings(): Settings {
+    return this.#settings;
   }
 
   status(): ServiceStatus {
     const [state, settings, nowMs] = [this.#state, this.#settings, this.#options.clock.nowMs()];
     return {
-      ...replaceBinaryIdsInStatus(deriveStatus(state, nowMs), this.#options.shownDigest),
+      ...replaceBinaryIdsInStatus(deriveStatus(state, settings, nowMs), this.#options.shownDigest),
       nextHandoffCuts: state.phase.kind === "serving"
         ? describeCutsOfNextHandoff({ state, settings, nowMs })
         : undefined,
@@ -160,7 +169,7 @@ export class Service {
       // The previous state is still valid. Keep serving rather than stop Envoy over a bug in handling one event.
       return onBug(`transition of ${data.kind} in ${this.#state.phase.kind}`, error);
     }
-    const before = this.newest?.pid;
+    const [before, desiredBefore] = [this.newest?.pid, desiredPlan(this.#state)];
     this.#state = step.state;
     const serving = this.newest?.pid;
     if (serving !== undefined && serving !== before) this.#options.ports.processes.markServing(serving);
@@ -168,7 +177,11 @@ export class Service {
     this.#startEffects(step.effects.filter(({ kind }) => kind === "commit"));
     for (const fact of step.facts) record(replaceBinaryIdInFact(fact, this.#options.shownDigest), wallMs);
     this.#startEffects(step.effects.filter(({ kind }) => kind !== "commit"));
+    if (serving !== before || !isSamePlan(desiredBefore, desiredPlan(step.state))) {
+      for (const listener of this.#planListeners) queueMicrotask(listener);
+    }
     if (step.state.phase.kind !== "ended") return;
+    this.#effects.cancelBackgroundCheck();
     this.#timers.clearAll();
     this.#resolveEnded(step.state.phase.exitCode);
   }

@@ -69,7 +69,7 @@ async function explain(version: EnvoyVersion, name: string, text: string, userAr
   await using dir = tempDir();
   const [bootstrapPath, binaryPath] = [dir.write(name, text), envoyPath(version)];
   const { refusal } = await new EnvoyChecks({ validateTimeoutMs: 120_000 }).validate(
-    { bootstrapDigest: "", binaryDigest: "", bootstrapPath, binaryPath },
+    { bootstrap: "", binary: "", bootstrapPath, binaryPath },
     { baseId: 0, concurrency: 1, drainTimeMs: 1_000, parentShutdownTimeMs: 2_000, userArgs },
     "",
     new AbortController().signal,

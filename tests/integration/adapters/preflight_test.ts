@@ -4,13 +4,16 @@ import { EnvoyChecks } from "../../../lib/adapters/preflight/checks.ts";
 import { EnvoyPreflight } from "../../../lib/adapters/preflight/preflight.ts";
 import { Snapshots } from "../../../lib/adapters/bootstrap/snapshots.ts";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
-import type { PreflightOutcome, PreflightRequest } from "../../../lib/runtime/service/ports.ts";
+import { BinaryFinder } from "../../../lib/adapters/rollback/binary_finder.ts";
+import { toContent } from "../../../lib/adapters/files/file_watch.ts";
+import { observedInputs } from "../../../lib/core/desired/plans.ts";
+import type { PreflightRequest } from "../../../lib/core/model/effect.ts";
+import type { PreflightOutcome } from "../../../lib/runtime/service/ports.ts";
 import { freeBaseId, hasSharedMemory, listHotRestartSockets } from "../../support/envoy/base_ids.ts";
 import { type BootstrapOptions, writeBootstrap } from "../../support/envoy/bootstrap.ts";
 import { ENVOY_VERSIONS, envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
-import { tempDir } from "../../support/tempdir.ts";
+import { type TempDir, tempDir } from "../../support/tempdir.ts";
 
-const full: PreflightRequest = { depth: "full", provenKeys: [], joining: false, hotRestartVersion: "11.104" };
 const never = new AbortController().signal;
 /** Generous timeouts, because Envoy is slow on a CPU-starved test machine. */
 const LONG_TIMEOUTS = { versionTimeoutMs: 60_000, validateTimeoutMs: 60_000 };
@@ -18,32 +21,44 @@ const LONG_TIMEOUTS = { versionTimeoutMs: 60_000, validateTimeoutMs: 60_000 };
 const sharedBinaries = new BinaryDigests();
 const validBootstrap: BootstrapOptions = { adminPort: 9901, listenPort: 8080 };
 
+/** Creates a preflight, and returns a function that runs it on the current content of the files. */
+function createPreflight(
+  dir: TempDir,
+  paths: { readonly envoyPath: string; readonly envoyConfig: string },
+  { baseId, userArgs }: { readonly baseId: number; readonly userArgs: readonly string[] },
+) {
+  const finder = new BinaryFinder({ digests: sharedBinaries, getEnvoyPath: () => paths.envoyPath });
+  const snapshots = new Snapshots(dir.at("state"));
+  const times = { drainTimeMs: 1000, parentShutdownTimeMs: 2000 };
+  const preflight = new EnvoyPreflight({
+    addedAdminPath: "/added.sock",
+    getPaths: () => paths,
+    getFlags: () => ({ ...times, baseId, concurrency: 1, userArgs }),
+    finder,
+    snapshots,
+    checks: new EnvoyChecks(LONG_TIMEOUTS),
+  });
+  return async (request: Omit<PreflightRequest, "plan">) => {
+    const bootstrap = toContent(await snapshots.readFile(paths.envoyConfig));
+    const binary = toContent(await finder.inspect(paths.envoyPath));
+    const plan = observedInputs({ bootstrap, binary }, { ...times, envoyArgs: userArgs });
+    return await preflight.run({ ...request, plan }, never);
+  };
+}
+
 /** Creates one preflight for a real Envoy and gives `act` a function that runs it on a modified bootstrap. */
 async function withPreflight(
   version: EnvoyVersion,
   act: (run: (change: BootstrapOptions["change"]) => Promise<PreflightOutcome>, baseId: number) => Promise<void>,
 ): Promise<void> {
   await using dir = tempDir();
-  const binaries = new BinaryDigests();
   const baseId = freeBaseId();
-  const bootstrapPath = dir.at("envoy.yaml");
-  const preflight = new EnvoyPreflight({
-    addedAdminPath: "/unused/admin.sock",
-    envoyPath: envoyPath(version),
-    bootstrapPath,
-    flags: () => ({ baseId, concurrency: 1, drainTimeMs: 1000, parentShutdownTimeMs: 2000, userArgs: ["-l", "off"] }),
-    binaries,
-    snapshots: new Snapshots(dir.at("state")),
-    checks: new EnvoyChecks(LONG_TIMEOUTS),
-  });
-  try {
-    await act((change) => {
-      writeBootstrap(bootstrapPath, { ...validBootstrap, change });
-      return preflight.run(full, never);
-    }, baseId);
-  } finally {
-    binaries.close();
-  }
+  const paths = { envoyPath: envoyPath(version), envoyConfig: dir.at("envoy.yaml") };
+  const run = createPreflight(dir, paths, { baseId, userArgs: ["-l", "off"] });
+  await act((change) => {
+    writeBootstrap(paths.envoyConfig, { ...validBootstrap, change });
+    return run({ depth: "full", hotRestartVersion: "11.104" });
+  }, baseId);
 }
 
 function describeRefusal(outcome: PreflightOutcome): string {
@@ -58,15 +73,8 @@ async function planFirstStart(
   userArgs: readonly string[] = [],
 ): Promise<Partial<Plan> & { readonly derived?: string; readonly refused?: string }> {
   await using dir = tempDir();
-  const outcome = await new EnvoyPreflight({
-    addedAdminPath: "/added.sock",
-    envoyPath: envoyPath(version),
-    bootstrapPath: dir.write(name, text),
-    flags: () => ({ baseId: 1, concurrency: 1, drainTimeMs: 1000, parentShutdownTimeMs: 2000, userArgs }),
-    binaries: sharedBinaries,
-    snapshots: new Snapshots(dir.at("state")),
-    checks: new EnvoyChecks(LONG_TIMEOUTS),
-  }).run({ depth: "first", provenKeys: [], joining: false }, never);
+  const paths = { envoyPath: envoyPath(version), envoyConfig: dir.write(name, text) };
+  const outcome = await createPreflight(dir, paths, { baseId: 1, userArgs })({ depth: "first" });
   if (outcome.kind === "refused") return { refused: describeRefusal(outcome) };
   const { plan } = outcome;
   return { ...plan, derived: plan.derivedBootstrapPath && Deno.readTextFileSync(plan.derivedBootstrapPath) };
@@ -181,14 +189,7 @@ for (const version of ENVOY_VERSIONS) {
 Deno.test("preflight: all supported Envoy versions have the same hot restart version", async () => {
   const checks = new EnvoyChecks(LONG_TIMEOUTS);
   for (const version of ENVOY_VERSIONS) {
-    const plan = {
-      key: "",
-      bootstrapDigest: "",
-      binaryDigest: version,
-      bootstrapPath: "",
-      binaryPath: envoyPath(version),
-      admin: { kind: "tcp", host: "", port: 1 },
-    } as const;
+    const plan = { binary: version, binaryPath: envoyPath(version) };
     deepStrictEqual(await checks.readHotRestartVersion(plan, never), { kind: "printed", version: "11.104" });
   }
 });

@@ -44,24 +44,6 @@ for (const version of ENVOY_VERSIONS) {
     deepStrictEqual(await envoy.terminate(parent), { code: 0 });
   });
 
-  Deno.test(`EnvoyProcesses, Envoy ${version}: the running binary can be started again after its file is replaced or deleted`, async () => {
-    await using envoy = new RealEnvoy(version);
-    const path = envoy.dir.at("envoy");
-    const plan = { binaryPath: path };
-    Deno.copyFileSync(envoyPath(version), path);
-    const inode = Deno.statSync(path).ino;
-    const parent = await envoy.startLive(0, { plan });
-    envoy.isStill = false;
-    Deno.renameSync(envoy.dir.write("new", "#!/bin/sh\nexit 3\n"), path);
-    const second = await envoy.startLive(1, { plan, sameBinaryAsPid: parent.pid });
-    strictEqual(Deno.statSync(`/proc/${second.pid}/exe`).ino, inode);
-    deepStrictEqual(await envoy.terminate(parent), { code: 0 });
-    Deno.removeSync(path);
-    const third = await envoy.startLive(2, { plan, sameBinaryAsPid: second.pid });
-    strictEqual(Deno.statSync(`/proc/${third.pid}/exe`).ino, inode);
-    deepStrictEqual(await envoy.terminate(second), { code: 0 });
-  });
-
   Deno.test(`EnvoyProcesses, Envoy ${version}: epoch 1 starts even if its parent is dead`, async () => {
     await using envoy = new RealEnvoy(version);
     const first = await envoy.startLive(0);
@@ -85,7 +67,7 @@ Deno.test("EnvoyProcesses: a truncated Envoy binary is refused instead of being 
   strictEqual(inspection.kind === "unusable" && inspection.why, "not_executable");
   bytes.set([183, 0], 18);
   Deno.writeFileSync(path, bytes, { mode: 0o755 });
-  const spawned = new EnvoyProcesses({ relays: envoy.relays, getFlags: () => envoy.flags, hasDigest: () => true })
+  const spawned = new EnvoyProcesses({ relays: envoy.relays, getFlags: () => envoy.flags, findBinary: () => path })
     .spawn({ epoch: 0, plan: { ...envoy.plan, binaryPath: path } });
   deepStrictEqual(spawned.kind === "failed" && spawned.refusal, {
     name: "binary_wrong_architecture",

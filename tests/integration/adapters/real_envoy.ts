@@ -27,7 +27,6 @@ export interface RealEnvoyOptions extends Partial<BootstrapOptions> {
 
 export interface StartOptions {
   readonly plan?: Partial<Plan>;
-  readonly sameBinaryAsPid?: number;
 }
 
 export class RealEnvoy implements AsyncDisposable {
@@ -46,7 +45,6 @@ export class RealEnvoy implements AsyncDisposable {
   readonly flags: EpochFlags;
   private readonly processes: EnvoyProcesses;
   private readonly children: ChildProcess[] = [];
-  isStill = true;
   /** The private admin of the Envoy that was started last. `plan.admin` is the public one. */
   privateAdmin!: AdminAddress;
 
@@ -70,9 +68,9 @@ export class RealEnvoy implements AsyncDisposable {
       ...flags,
     };
     this.plan = {
-      key: "key",
-      bootstrapDigest: "bootstrap",
-      binaryDigest: "binary",
+      bootstrap: "bootstrap",
+      binary: "binary",
+      flags: "flags",
       bootstrapPath,
       binaryPath: envoyPath(version),
       admin: address,
@@ -84,13 +82,13 @@ export class RealEnvoy implements AsyncDisposable {
     this.processes = new EnvoyProcesses({
       relays: this.relays,
       getFlags: () => this.flags,
-      hasDigest: () => this.isStill,
+      findBinary: ({ binaryPath }) => binaryPath,
     });
   }
 
-  start(epoch: number, { plan, sameBinaryAsPid }: StartOptions = {}): ChildProcess {
+  start(epoch: number, { plan }: StartOptions = {}): ChildProcess {
     const request = { epoch, parent: epoch > 0 ? epoch - 1 : undefined, plan: { ...this.plan, ...plan } };
-    const spawned = this.processes.spawn(sameBinaryAsPid === undefined ? request : { ...request, sameBinaryAsPid });
+    const spawned = this.processes.spawn(request);
     if (spawned.kind === "failed") throw new Error(`${spawned.refusal.name}: ${spawned.refusal.detail}`);
     this.children.push(spawned.process);
     this.privateAdmin = spawned.admin;

@@ -5,16 +5,16 @@
  */
 
 import assert from "node:assert/strict";
+import type { ServiceStatus } from "../../../lib/core/status/status.ts";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { type Epochd, runEpochd } from "../../support/epochd.ts";
 import { until } from "../../support/until.ts";
 import { createFixture, waitForHandoff } from "../fixture.ts";
 
-async function fetchServiceStatus(
-  epochd: Epochd,
-): Promise<{ waiting?: { reason: string; why?: string } }> {
-  const status = await epochd.status() as { services: { envoy: Awaited<ReturnType<typeof fetchServiceStatus>> } };
-  return status.services.envoy;
+/** Returns why a change is pending, if one is. */
+async function fetchWhyPending(epochd: Epochd): Promise<string | undefined> {
+  const { sync } = (await epochd.status() as { services: { envoy: ServiceStatus } }).services.envoy;
+  return sync?.state === "pending" ? sync.why : undefined;
 }
 
 Deno.test("an edit waits until the approval file lists its digest, but a manual restart does not wait", async () => {
@@ -25,14 +25,14 @@ Deno.test("an edit waits until the approval file lists its digest, but a manual 
   node.editBootstrap({ generation: "second" });
   const why = await until(
     "the edit is waiting for approval",
-    async () => (await fetchServiceStatus(epochd)).waiting?.why,
+    () => fetchWhyPending(epochd),
   );
   const [digest] = /(?<=bootstrap )[0-9a-f]{12}/.exec(why) ?? [];
   assert.equal(why, `bootstrap ${digest} is not approved yet; ${file} lists none`);
   Deno.writeTextFileSync(file, `${digest}\n`);
   await waitForHandoff(epochd, 1);
   node.editBootstrap({ generation: "third" });
-  await until("the second edit is waiting for approval", async () => (await fetchServiceStatus(epochd)).waiting?.why);
+  await until("the second edit is waiting for approval", () => fetchWhyPending(epochd));
   const restarted = await epochd.command("restart", "--wait=live");
   assert.equal(restarted.code, 0, restarted.stderr);
 });
@@ -52,7 +52,7 @@ Deno.test("a new node starts with the fleet's last bootstrap and applies its own
   await epochd.waitForEvent("fleet_bootstrap_used");
   const why = await until(
     "the edit is waiting for approval",
-    async () => (await fetchServiceStatus(epochd)).waiting?.why,
+    () => fetchWhyPending(epochd),
   );
   assert.equal(await fetchGeneration(), "first");
   const [digest] = /(?<=bootstrap )[0-9a-f]{12}/.exec(why) ?? [];
@@ -104,7 +104,8 @@ Deno.test("a second supervisor that fails to start does not count against the ap
   const extraArguments = ["--gate-approved", node.directory.write("approved", ""), "--probation", "1s"];
   const first = await node.start({ extraArguments });
   await first.waitForEvent("probation_ended");
-  const readLastGood = () => JSON.parse(Deno.readTextFileSync(`${first.stateDir}/journal.json`)).lastGood;
+  const readLastGood = () =>
+    JSON.parse(Deno.readTextFileSync(`${first.stateDir}/journal.v2.json`)).plans?.bootstrap?.lastGood;
   const before = await until("the last good bootstrap is saved", readLastGood);
   const { code, stderr } = await runEpochd([
     ...["run", "--envoy-path", envoyPath(), "--envoy-config", node.bootstrapPath, "--base-id", String(first.baseId)],

@@ -53,7 +53,7 @@ Deno.test("a rollback lasts across a restart, although the bootstrap is still ap
   await first.exit;
 
   const next = await node.start({ extraArguments: [...extraArguments.slice(0, 2), "--probation", "1s"] });
-  await next.waitForEvent("last_good_bootstrap_used");
+  await next.waitForEvent("rolled_back_file_ignored");
   assert.equal((await waitForProbation(next, 0)).outcome, "passed");
   assert.equal(await fetchGeneration(node), "first");
   const { refused } = await fetchServiceStatus(next);

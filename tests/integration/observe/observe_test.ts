@@ -72,7 +72,11 @@ Deno.test("metrics count the first start, a successful handoff and a refused one
   assert.equal(getMetric("epoch_start_seconds_count"), 2);
   assert.equal(getMetric("drain_seconds_count"), 1);
   assert.ok(getMetric("drain_seconds_sum") >= 1, text);
-  assert.deepEqual([getMetric("ready"), getMetric("refused_contents"), getMetric("epoch", ',envoy_version="1.40.2"')], [
+  assert.deepEqual([
+    getMetric("ready"),
+    getMetric("sync_state", ',state="refused"'),
+    getMetric("epoch", ',envoy_version="1.40.2"'),
+  ], [
     1,
     1,
     1,
@@ -88,7 +92,7 @@ Deno.test("a refused bootstrap is no longer counted once the file is fixed", asy
   await epochd.waitForEvent("handoff_failed");
   fixture.editBootstrap({ generation: "fixed" });
   await epochd.waitForEvent("handoff_live");
-  assert.equal(findSeriesValue(await scrapeMetrics(epochd), 'epochd_refused_contents{service="envoy"}'), 0);
+  assert.equal(findSeriesValue(await scrapeMetrics(epochd), 'epochd_sync_state{service="envoy",state="refused"}'), 0);
 });
 
 Deno.test("history records a handoff's caller, versions, durations and connections, and is readable after epochd exits", async () => {

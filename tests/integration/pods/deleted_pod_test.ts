@@ -64,6 +64,30 @@ Deno.test("the replacement of a deleted pod takes over, and is Ready while that 
   assert.deepEqual(old.eventsNamed("drain_began"), []);
 });
 
+Deno.test("a pod with a refused bootstrap falls back to the last good one only if the old pod is deleted", async () => {
+  await using node = createNodeFixture();
+  const old = node.startPod("old", PATIENT);
+  await old.waitForReady();
+  const readJournal = () => Deno.readTextFileSync(`${node.stateDir}/journal.v2.json`);
+  await until("the last good plan is saved", () => JSON.parse(readJournal()).plans.bootstrap.lastGood);
+  const traffic = node.startTraffic();
+  const bootstrapPath = node.writeBootstrap("typo", { change: (bootstrap) => bootstrap.no_such_field = 1 });
+  const rolled = node.startPod("rolled", { bootstrapPath });
+  assert.equal((await within("the refused pod's exit", rolled.exit)).code, 3);
+  assert.deepEqual(rolled.eventsNamed("last_good_started", "epoch_spawned"), []);
+
+  old.signal("SIGTERM");
+  await old.waitForEvent("successor_awaited");
+  const next = node.startPod("next", { bootstrapPath });
+  await next.waitForReady();
+  assert.equal(next.eventsNamed("last_good_started").length, 1);
+  assert.equal((await within("the old pod's exit", old.exit)).code, 0);
+  assert.match((await next.command("status")).stdout, /sync: refused.*no_such_field/s);
+  const report = await traffic.stop();
+  assertNoFailures(report);
+  assert.deepEqual(report.generations, ["old"]);
+});
+
 Deno.test("a deleted pod waits beyond replacement_wait for a pod that has announced itself", async () => {
   await using node = createNodeFixture();
   const old = node.startPod("old", { flags: ["--replacement-wait", "0s"] });

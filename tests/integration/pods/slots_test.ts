@@ -272,6 +272,8 @@ Deno.test("`epochd rollback` undoes a takeover, and both slots show one history"
   await using node = createNodeWithBootstrap();
   const a = startContainer(node, "a", { version: "1.39.3" });
   await a.waitForLive(0);
+  // The command waits until the first revision is written.
+  await a.command("history");
   const b = startContainer(node, "b", { version: "1.40.2" });
   await waitUntilStandbyContainerPassesPreflight(b);
   assert.equal((await b.command("takeover", "--wait")).code, 0);

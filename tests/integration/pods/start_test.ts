@@ -62,10 +62,8 @@ Deno.test("a bootstrap edit seen by two pods triggers a handoff only in the serv
   const traffic = node.startTraffic();
   node.writeBootstrap("shared", { generation: "edited" });
   await b.waitForEvent("handoff_done", ({ to }) => to === 2);
-  await a.waitForEvent(
-    "trigger_dropped",
-    ({ refusal }) => refusal === "superseded" || String(refusal).includes("superseded"),
-  );
+  await a.waitForEvent("content_changed");
+  assert.equal((await a.status()).phase, "superseded");
   const report = await traffic.stop();
   assertNoFailures(report);
   assert.deepEqual(report.generations, ["shared", "edited"]);

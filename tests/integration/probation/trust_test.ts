@@ -69,7 +69,7 @@ Deno.test("with the default settings an outage fails its probation, and epochd n
   assert.match(String(ended.msg), /nothing was rolled back: run `epochd rollback`/);
   assert.match((await epochd.command("status")).stdout, /probation of epoch 1: failed.*run `epochd rollback`/);
   const { body } = await fetchOnce({ path: epochd.apiSocket }, { path: "/metrics" });
-  assert.match(body, /^epochd_failed_change_serving\{service="envoy"\} 1$/m);
+  assert.match(body, /^epochd_sync_state\{service="envoy",state="failing"\} 1$/m);
   assert.equal(await fetchStatusCode(fixture), 503);
   assert.equal((await epochd.command("rollback", "--wait")).code, 0);
   await clients.waitFor(10);

@@ -8,6 +8,7 @@ import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { installIncompatibleEnvoy } from "../../support/envoy/incompatible_envoy.ts";
 import { createFixture, findEvents, installByRename, waitForHandoff } from "../fixture.ts";
+import { startWithBinaryStore } from "./helpers.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
@@ -53,7 +54,7 @@ Deno.test("restart --cold rolls back and exits with 1 if the new Envoy fails to 
   await using fixture = createFixture();
   const envoy = fixture.directory.at("envoy");
   installByRename(envoyPath("1.40.2"), envoy);
-  const epochd = await fixture.start({ ...SHORT_DRAIN, envoyPath: envoy });
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoy });
   installIncompatibleEnvoy(envoy, "exit 41");
   const { code, stdout, stderr } = await epochd.command("restart", "--cold", "--wait");
   assert.equal(code, 1, stdout);

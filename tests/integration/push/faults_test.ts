@@ -10,13 +10,15 @@ import { envoyPath } from "../../support/envoy/envoys.ts";
 import { type Epochd, epochdCommand, runEpochd } from "../../support/epochd.ts";
 import { createSigner } from "../../support/minisign.ts";
 import { until } from "../../support/until.ts";
+import { stopEpochd, waitForSync } from "../desired/helpers.ts";
 import { mountSmallFileSystem } from "../faults/support/small_file_system.ts";
 import {
   listStoredBinaries,
   listStoreEntries,
-  readBinaryStoreSymlink,
+  readBinaryOverride,
+  readDesiredVersion,
   startWithBinaryStore,
-  startWithGoodStoredBinary,
+  waitForInstalledCopy,
   writeEnvoyWrapper,
 } from "./helpers.ts";
 import { assertNoFailures, assertStreamCompletes, createFixture, findEvents, waitForHandoff } from "../fixture.ts";
@@ -46,6 +48,7 @@ const sha256 = (path: string) => createHash("sha256").update(Deno.readFileSync(p
 Deno.test("push refuses each kind of invalid binary with its reason and leaves no files behind", async () => {
   await using fixture = createFixture();
   const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.39.3") });
+  const stored = await waitForInstalledCopy(fixture);
   const traffic = fixture.startTraffic({ requestsPerSecond: 200 });
   const real = Deno.readFileSync(envoyPath("1.40.2"));
   const write = (name: string, bytes: Uint8Array) => {
@@ -72,8 +75,8 @@ Deno.test("push refuses each kind of invalid binary with its reason and leaves n
     [["/bin/true"], /spawn.failed.*printed no version/],
   ];
   for (const [args, stderrPattern] of cases) await assertPushRefused(epochd, args, stderrPattern);
-  assert.deepEqual(listStoreEntries(fixture), []);
-  assert.deepEqual(findEvents(epochd, "handoff_began", "binary_switched"), []);
+  assert.deepEqual(listStoreEntries(fixture), stored);
+  assert.deepEqual(findEvents(epochd, "handoff_began", "binary_pushed"), []);
   const { code, stderr } = await epochd.command("push", envoyPath("1.40.2"), "--wait=drained");
   assert.equal(code, 0, stderr);
   assertNoFailures(await traffic.stop());
@@ -136,13 +139,14 @@ Deno.test("an insecure --binary-dir or an invalid binary setting exits with 2", 
 Deno.test("push from stdin detects a truncated upload by its digest or by the ELF length", async () => {
   await using fixture = createFixture();
   const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.39.3") });
+  const stored = await waitForInstalledCopy(fixture);
   const file = envoyPath("1.40.2");
   const digest = sha256(file);
   const cut = await pushFilePrefixViaStdin(epochd, file, 90_000_000, "--sha256", digest);
   assert.deepEqual([cut.code, /digest.differs/.test(cut.stderr)], [1, true], cut.stderr);
   const blind = await pushFilePrefixViaStdin(epochd, file, 90_000_000);
   assert.deepEqual([blind.code, /truncated/.test(blind.stderr)], [1, true], blind.stderr);
-  assert.deepEqual(listStoreEntries(fixture), []);
+  assert.deepEqual(listStoreEntries(fixture), stored);
   const whole = await pushFilePrefixViaStdin(
     epochd,
     file,
@@ -160,6 +164,7 @@ Deno.test("push from stdin detects a truncated upload by its digest or by the EL
 Deno.test("an aborted upload leaves no files behind, and the next push succeeds", async () => {
   await using fixture = createFixture();
   const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.39.3") });
+  await waitForInstalledCopy(fixture);
   const bytes = Deno.readFileSync(envoyPath("1.40.2"));
   for (const framing of [`content-length: ${bytes.length}`, "transfer-encoding: chunked"]) {
     const connection = await Deno.connect({ transport: "unix", path: epochd.apiSocket });
@@ -172,7 +177,7 @@ Deno.test("an aborted upload leaves no files behind, and the next push succeeds"
       () => listStoreEntries(fixture).some((name) => name.startsWith(".incoming-")),
     );
     connection.close();
-    await until("the partial upload is deleted", () => listStoreEntries(fixture).length === 0);
+    await until("the partial upload is deleted", () => listStoreEntries(fixture).length === 1);
   }
   const { code, stderr } = await epochd.command("push", envoyPath("1.40.2"), "--wait=live");
   assert.equal(code, 0, stderr);
@@ -187,7 +192,7 @@ Deno.test("of two concurrent pushes, one succeeds and the other is refused as bu
   assert.deepEqual(both.map(({ code }) => code).sort(), [0, 1]);
   assert.match(both.find(({ code }) => code === 1)!.stderr, /push.busy/);
   await waitForHandoff(epochd, 1);
-  assert.equal(findEvents(epochd, "binary_switched").length, 1);
+  assert.equal(findEvents(epochd, "binary_pushed").length, 1);
 });
 
 Deno.test("push reports a full disk and leaves no partial upload", async () => {
@@ -196,25 +201,26 @@ Deno.test("push reports a full disk and leaves no partial upload", async () => {
   const disk = mountSmallFileSystem(stack, "150m");
   if (disk === undefined) return;
   const directory = `${disk.path}/slots`;
+  // This disk is too small for a copy of the installed binary.
   const epochd = await fixture.start({
     ...SHORT_DRAIN,
-    envoyPath: envoyPath("1.38.3"),
+    envoyPath: envoyPath("1.39.3"),
     extraArguments: ["--binary-dir", directory],
   });
   const traffic = fixture.startTraffic({ requestsPerSecond: 100 });
   const left = () => [...Deno.readDirSync(`${directory}/envoy`)].map(({ name }) => name).filter((n) => n !== ".lock");
-  assert.equal((await epochd.command("push", envoyPath("1.39.3"), "--wait=drained")).code, 0);
-  await assertPushRefused(epochd, [envoyPath("1.40.2")], /disk.full.*free/);
-  const streamed = await pushFilePrefixViaStdin(epochd, envoyPath("1.40.2"), 1_000_000_000);
+  assert.equal((await epochd.command("push", envoyPath("1.40.2"), "--wait=drained")).code, 0);
+  await assertPushRefused(epochd, [envoyPath("1.38.3")], /disk.full.*free/);
+  const streamed = await pushFilePrefixViaStdin(epochd, envoyPath("1.38.3"), 1_000_000_000);
   assert.deepEqual([streamed.code, /disk.full/.test(streamed.stderr)], [1, true], streamed.stderr);
   assert.deepEqual(left().filter((name) => name.startsWith(".")), []);
   assert.equal((await listStoredBinaries(epochd)).length, 1);
-  // Also try a rollback when there is no space even for a symlink.
+  // Also try a rollback when there is no space in the store.
   disk.fill();
-  const links = await epochd.command("rollback", "--to", "installed");
+  const back = await epochd.command("rollback", "--to", "installed");
   disk.empty();
-  if (links.code !== 0) assert.match(links.stderr, /disk.full|binary.dir.unwritable/);
-  assert.ok(["1.38.3", "1.39.3"].includes((await serverInfo(fixture.admin)).version));
+  assert.equal(back.code, 0, back.stderr);
+  assert.equal((await serverInfo(fixture.admin)).version, "1.39.3");
   assertNoFailures(await traffic.stop());
   await epochd[Symbol.asyncDispose]();
 });
@@ -226,7 +232,7 @@ Deno.test("a push refused in preflight frees its disk space for the next one", a
   if (disk === undefined) return;
   const epochd = await fixture.start({
     ...SHORT_DRAIN,
-    envoyPath: envoyPath("1.38.3"),
+    envoyPath: envoyPath("1.39.3"),
     extraArguments: ["--binary-dir", `${disk.path}/slots`],
   });
   const good = Deno.readTextFileSync(fixture.bootstrapPath);
@@ -249,12 +255,12 @@ Deno.test("with --binary-public-key, only signed binaries can be pushed, rolled 
   assert.equal((await unsigned.command("push", envoyPath("1.39.3"), "--wait=drained")).code, 0);
   unsigned.signal("SIGTERM");
   await unsigned.exit;
-  // The current stored binary is unsigned, so epochd falls back to the installed one and logs why.
+  // The pushed binary is unsigned, so epochd falls back to the installed one and logs why.
   const options = { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3"), baseId: unsigned.baseId, extraArguments: key };
   const epochd = await startWithBinaryStore(fixture, options);
   assert.equal((await serverInfo(fixture.admin)).version, "1.38.3");
-  assert.match(String(findEvents(epochd, "binary_store_repaired")[0]?.what), /has no signature/);
-  const digest = (await listStoredBinaries(epochd))[0]!.digest;
+  assert.match(String(findEvents(epochd, "content_unavailable")[0]?.problem), /has no signature/);
+  const digest = sha256(envoyPath("1.39.3"));
   const back = await epochd.command("rollback", "--to", digest.slice(0, 8));
   assert.deepEqual([back.code, /signature.missing/.test(back.stderr)], [1, true], back.stderr);
   await assertPushRefused(epochd, [copy], /signature.missing/);
@@ -275,12 +281,8 @@ Deno.test("a pushed binary that exits before LIVE is rolled back and not retried
   const traffic = fixture.startTraffic({ requestsPerSecond: 200 });
   const dies = writeEnvoyWrapper(fixture, "dies", 'case "$*" in *--restart-epoch*) exit 3;; esac');
   await assertPushRefused(epochd, [dies, "--wait"], /refused.*child_died.*exit code 3/s);
-  const undone = await epochd.waitForEvent("binary_rolled_back");
-  assert.match(String(undone.why), /exit code 3/);
-  assert.deepEqual([readBinaryStoreSymlink(fixture, "current"), readBinaryStoreSymlink(fixture, "previous")], [
-    undefined,
-    undefined,
-  ]);
+  assert.equal(await readDesiredVersion(epochd), "1.39.3");
+  await waitForSync(epochd, "synced");
   assert.deepEqual(findEvents(epochd, "retry_planned"), []);
   const { code, stderr } = await epochd.command("push", envoyPath("1.40.2"), "--wait=live");
   assert.equal(code, 0, stderr);
@@ -292,9 +294,13 @@ Deno.test("a pushed binary that crashes on probation is rolled back, during and 
   const crash = fixture.directory.at("crash");
   const body = `case "$*" in *--restart-epoch*) pid=$$; ` +
     `(while ! [ -e ${crash} ]; do kill -0 $pid || exit; sleep 0.05; done; kill -SEGV $pid) >/dev/null 2>&1 & ;; esac`;
-  const epochd = await startWithGoodStoredBinary(fixture);
+  const options = { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3") };
+  const first = await startWithBinaryStore(fixture, { ...options, extraArguments: ["--probation", "1s"] });
+  assert.equal((await first.command("push", envoyPath("1.39.3"), "--wait=probation")).code, 0);
+  await stopEpochd(first);
+  const epochd = await startWithBinaryStore(fixture, { ...options, baseId: first.baseId });
   const streams = fixture.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 });
-  const before = [readBinaryStoreSymlink(fixture, "current"), readBinaryStoreSymlink(fixture, "previous")];
+  const good = sha256(envoyPath("1.39.3"));
   for (const moment of ["live", "drained"] as const) {
     const crashes = writeEnvoyWrapper(fixture, `crashes-${moment}`, `# ${moment}\n${body}`);
     const held = moment === "live" ? streams.hold() : undefined;
@@ -302,17 +308,11 @@ Deno.test("a pushed binary that crashes on probation is rolled back, during and 
     const { code, stderr } = await epochd.command("push", crashes, `--wait=${moment}`);
     assert.equal(code, 0, stderr);
     assert.equal((await serverInfo(fixture.admin)).version, "1.40.2");
-    assert.notEqual(readBinaryStoreSymlink(fixture, "current"), before[0]);
-    const undone = findEvents(epochd, "binary_rolled_back").length;
+    await until("the push is saved", () => readBinaryOverride(epochd)?.use === sha256(crashes));
     const liveCount = findEvents(epochd, "epoch_live").length;
     Deno.writeTextFileSync(crash, "");
-    await until("the push is rolled back", () => findEvents(epochd, "binary_rolled_back").length > undone);
+    await until("the push is rolled back", () => readBinaryOverride(epochd)?.use === good);
     await until("the previous binary is LIVE again", () => findEvents(epochd, "epoch_live").length > liveCount);
-    assert.deepEqual(
-      [readBinaryStoreSymlink(fixture, "current"), readBinaryStoreSymlink(fixture, "previous")],
-      before,
-      moment,
-    );
     assert.equal((await serverInfo(fixture.admin)).version, "1.39.3", moment);
     Deno.removeSync(crash);
     if (held !== undefined) await assertStreamCompletes(held);
@@ -337,9 +337,9 @@ Deno.test("push --cold installs an incompatible Envoy and rolls it back if it cr
   assert.match(stdout, /^a cold restart of envoy closes \d+ connections?/);
   const info = await serverInfo(fixture.admin);
   assert.deepEqual([info.epoch, info.version], [0, "1.40.2"]);
-  assert.notEqual(readBinaryStoreSymlink(fixture, "current"), undefined);
+  assert.equal(await readDesiredVersion(epochd), "1.40.2");
   Deno.writeTextFileSync(crash, "");
-  await epochd.waitForEvent("binary_rolled_back");
+  await epochd.waitForEvent("serving_epoch_died", ({ answer }) => answer === "rollback");
   await until("the previous binary is serving", async () => (await serverInfo(fixture.admin)).version === "1.39.3");
-  assert.equal(readBinaryStoreSymlink(fixture, "current"), undefined);
+  assert.equal(await readDesiredVersion(epochd), "1.39.3");
 });

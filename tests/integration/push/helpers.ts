@@ -4,9 +4,13 @@
  * @module
  */
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { sha256 } from "../../../lib/base/content.ts";
-import { envoyPath } from "../../support/envoy/envoys.ts";
+import type { Override } from "../../../lib/core/model/inputs.ts";
+import type { Journal } from "../../../lib/runtime/journal/journal.ts";
+import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import type { Epochd, EpochdOptions } from "../../support/epochd.ts";
+import { until } from "../../support/until.ts";
 import type { Fixture } from "../fixture.ts";
 
 export interface StoredBinary {
@@ -14,7 +18,6 @@ export interface StoredBinary {
   readonly version: string;
   readonly running: boolean;
   readonly current: boolean;
-  readonly previous: boolean;
   readonly signed: boolean;
 }
 
@@ -27,16 +30,9 @@ export async function startWithBinaryStore(fixture: Fixture, options: Partial<Ep
   });
 }
 
-/** Starts epochd with Envoy 1.38.3 installed, and with 1.39.3 as the current stored binary, which is not on probation. */
-export async function startWithGoodStoredBinary(fixture: Fixture, ...extraArguments: string[]): Promise<Epochd> {
-  const bytes = Deno.readFileSync(envoyPath("1.39.3"));
-  const digest = sha256(bytes);
-  const root = fixture.directory.at("slots/envoy");
-  Deno.mkdirSync(`${root}/${digest}`, { recursive: true, mode: 0o755 });
-  Deno.writeFileSync(`${root}/${digest}/envoy`, bytes, { mode: 0o755 });
-  Deno.symlinkSync(digest, `${root}/current`);
-  const drain = { drainTimeMs: 1_000, parentShutdownTimeMs: 300_000 };
-  return await startWithBinaryStore(fixture, { ...drain, envoyPath: envoyPath("1.38.3"), extraArguments });
+/** Returns the SHA-256 of an Envoy, which is its name in the binary store. */
+export function hashEnvoy(version: EnvoyVersion): string {
+  return sha256(readFileSync(envoyPath(version)));
 }
 
 export async function listStoredBinaries(epochd: Epochd): Promise<readonly StoredBinary[]> {
@@ -51,12 +47,24 @@ export function listStoreEntries(fixture: Fixture): readonly string[] {
   return names.filter((name) => name !== ".lock").sort();
 }
 
-export function readBinaryStoreSymlink(fixture: Fixture, name: "current" | "previous"): string | undefined {
-  try {
-    return Deno.readLinkSync(fixture.directory.at("slots/envoy", name));
-  } catch {
-    return undefined;
-  }
+/** Returns the version of the stored binary that the desired plan has. It waits for the copy of an installed one. */
+export async function readDesiredVersion(epochd: Epochd): Promise<string> {
+  const find = async () => (await listStoredBinaries(epochd)).find(({ current }) => current);
+  return (await until("the desired binary is in the store", find, { everyMs: 200 })).version;
+}
+
+/** Waits until the installed binary has been copied into the store, and returns the store's entries. */
+export function waitForInstalledCopy(fixture: Fixture): Promise<readonly string[]> {
+  return until("the installed binary is copied", () => {
+    const names = listStoreEntries(fixture);
+    return names.length > 0 && names.every((name) => name.length === 64) && names;
+  });
+}
+
+/** Returns the override of the binary, as the journal has it. */
+export function readBinaryOverride({ stateDir }: Epochd): Override | undefined {
+  const { plans }: Journal = JSON.parse(readFileSync(`${stateDir}/journal.v2.json`, "utf8"));
+  return plans?.slots?.default?.binary?.override;
 }
 
 /** Writes a script that runs the shell code `body` and then execs Envoy, and returns its path. */

@@ -4,7 +4,6 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import type { Epochd } from "../../support/epochd.ts";
@@ -12,7 +11,14 @@ import { freePorts } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
 import { mountSmallFileSystem } from "../faults/support/small_file_system.ts";
 import { createFixture, findEvents, type Fixture, installByRename, waitForHandoff } from "../fixture.ts";
-import { listStoreEntries, readBinaryStoreSymlink, startWithBinaryStore, writeEnvoyWrapper } from "./helpers.ts";
+import {
+  hashEnvoy,
+  listStoreEntries,
+  readBinaryOverride,
+  readDesiredVersion,
+  startWithBinaryStore,
+  writeEnvoyWrapper,
+} from "./helpers.ts";
 
 const OPTIONS = { drainTimeMs: 1_000, parentShutdownTimeMs: 300_000, envoyPath: envoyPath("1.38.3") };
 const WATCHED = ["--watch-binary", "--watch-config", "--rollback-on", "crash"];
@@ -39,7 +45,11 @@ function crashServingEpoch(epochd: Epochd): Promise<void> {
 async function rollBackReplacedBinary(fixture: Fixture, ...more: string[]) {
   const envoy = fixture.directory.at("envoy");
   installByRename(envoyPath("1.39.3"), envoy);
-  const options = { ...OPTIONS, envoyPath: envoy, extraArguments: [...WATCHED, ...more] };
+  const options = {
+    ...OPTIONS,
+    envoyPath: envoy,
+    extraArguments: [...WATCHED, "--binary-dir", fixture.directory.at("slots"), ...more],
+  };
   const epochd = await fixture.start(options);
   await waitForNextEpoch(epochd, () => installByRename(envoyPath("1.40.2"), envoy));
   await crashServingEpoch(epochd);
@@ -59,27 +69,23 @@ Deno.test("a replaced binary that was rolled back stays unused after edits and r
   assert.equal(await getVersion(fixture), "1.39.3");
   await stop(epochd);
   const later = await fixture.start(options);
-  const { path } = await later.waitForEvent("last_good_binary_used");
+  const { path } = await later.waitForEvent("rolled_back_file_ignored");
   assert.deepEqual([await getVersion(fixture), path], ["1.39.3", options.envoyPath]);
   assert.ok(JSON.stringify(await later.status()).includes(`"rolledBackFile":"${options.envoyPath}"`));
   await waitForNextEpoch(later, () => fixture.editBootstrap({ generation: "third" }));
   assert.equal(await getVersion(fixture), "1.39.3");
-  const copy = `${later.stateDir}/last_good_envoy`;
-  assert.ok(existsSync(copy));
   await waitForNextEpoch(later, () => later.signal("SIGHUP"));
   assert.equal(await getVersion(fixture), "1.39.3");
   await waitForNextEpoch(later, () => void later.command("restart", "--force"));
   assert.equal(await getVersion(fixture), "1.40.2");
-  await until("the copy is removed", () => !existsSync(copy));
   await crashServingEpoch(later);
   assert.equal(await getVersion(fixture), "1.39.3");
-  await until("the copy is saved again", () => existsSync(copy));
 });
 
 Deno.test("a supervisor that takes over from a peer runs the last good binary too", async () => {
   await using fixture = createFixture();
   const { epochd, options } = await rollBackReplacedBinary(fixture, "--cross-pod");
-  await until("the copy is saved", () => existsSync(`${epochd.stateDir}/last_good_envoy`));
+  await until("the rollback is saved", () => readBinaryOverride(epochd));
   const successor = await fixture.start(options);
   assert.ok(Number(findEvents(successor, "epoch_live")[0]?.epoch) > 0);
   assert.equal(await getVersion(fixture), "1.39.3");
@@ -93,16 +99,22 @@ for (
     /noexec/,
   ]] as const
 ) {
-  Deno.test(`if the state directory ${what}, the last good binary is not saved and both supervisors log it`, async () => {
+  Deno.test(`if binary_dir ${what}, the log says that the binary is not kept, and a rollback to it is refused`, async () => {
     await using stack = new AsyncDisposableStack();
     const disk = mountSmallFileSystem(stack, mountOptions);
     if (disk === undefined) return;
     await using fixture = createFixture();
-    const { epochd, options } = await rollBackReplacedBinary(fixture, "--state-dir", disk.path);
-    assert.match(String((await epochd.waitForEvent("last_good_binary_not_saved")).problem), problem);
-    await stop(epochd);
-    const later = await fixture.start(options);
-    assert.match(String((await later.waitForEvent("last_good_unavailable")).problem), /no usable copy/);
+    const envoy = fixture.directory.at("envoy");
+    installByRename(envoyPath("1.39.3"), envoy);
+    const extraArguments = [...WATCHED, "--binary-dir", `${disk.path}/slots`];
+    const epochd = await fixture.start({ ...OPTIONS, envoyPath: envoy, extraArguments });
+    const { level, problem: logged } = await epochd.waitForEvent("binary_not_kept");
+    assert.equal(level, "warn");
+    assert.match(String(logged), problem);
+    await waitForNextEpoch(epochd, () => installByRename(envoyPath("1.40.2"), envoy));
+    assert.match((await epochd.command("rollback")).stderr, /is no longer at .*binary_dir has no copy/);
+    await crashServingEpoch(epochd);
+    assert.match(String((await epochd.waitForEvent("content_unavailable")).problem), /binary_dir has no copy/);
     assert.equal(await getVersion(fixture), "1.40.2");
   });
 }
@@ -127,11 +139,14 @@ Deno.test("a pushed binary stays on probation if the next push fails", async () 
   await push(epochd, envoyPath("1.39.3"));
   const dies = writeEnvoyWrapper(fixture, "dies", 'case "$*" in *--restart-epoch*) exit 3;; esac');
   assert.equal((await epochd.command("push", dies, "--wait")).code, 1);
-  await epochd.waitForEvent("binary_rolled_back");
   assert.match((await epochd.command("binaries")).stdout, /1\.39\.3.*running, current, on probation/);
   await stop(epochd);
-  assert.equal(findEvents(epochd, "binary_kept").length, 1);
-  assert.ok(!listStoreEntries(fixture).includes("pending.json"));
+  // A clean stop ends the probation.
+  const override = readBinaryOverride(epochd);
+  assert.deepEqual([override?.use, override?.kind === "push" && override.isOnProbation], [
+    hashEnvoy("1.39.3"),
+    undefined,
+  ]);
 });
 
 Deno.test("a pushed binary is rolled back if it crashes while a successor starts", async () => {
@@ -142,8 +157,7 @@ Deno.test("a pushed binary is rolled back if it crashes while a successor starts
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("epoch_spawned", ({ epoch }) => epoch === 2);
   await crashServingEpoch(epochd);
-  await epochd.waitForEvent("binary_rolled_back");
-  assert.deepEqual([await getVersion(fixture), readBinaryStoreSymlink(fixture, "current")], ["1.38.3", undefined]);
+  assert.deepEqual([await getVersion(fixture), await readDesiredVersion(epochd)], ["1.38.3", "1.38.3"]);
 });
 
 for (const flags of [[], ["--cold"]]) {
@@ -157,7 +171,6 @@ for (const flags of [[], ["--cold"]]) {
     const { code, stderr } = await epochd.command("push", file, "--wait=probation", ...flags);
     assert.deepEqual([code, /probation_failed/.test(stderr)], [1, true], stderr);
     await waitForHandoff(epochd, 2);
-    await epochd.waitForEvent("binary_rolled_back");
-    assert.deepEqual([await getVersion(fixture), readBinaryStoreSymlink(fixture, "current")], ["1.38.3", undefined]);
+    assert.deepEqual([await getVersion(fixture), await readDesiredVersion(epochd)], ["1.38.3", "1.38.3"]);
   });
 }

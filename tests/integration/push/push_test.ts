@@ -51,7 +51,7 @@ async function pushEnvoy(epochd: Epochd, file: string, ...more: string[]): Promi
 
 const mapRolesByVersion = (binaries: readonly StoredBinary[]) =>
   Object.fromEntries(
-    binaries.map(({ version, running, current, previous }) => [version, { running, current, previous }]),
+    binaries.map(({ version, running, current }) => [version, { running, current }]),
   );
 
 Deno.test("pushing Envoy 1.38.3 to 1.40.2 and back breaks no request, stream or WebSocket", async () => {
@@ -73,7 +73,7 @@ Deno.test("pushing Envoy 1.38.3 to 1.40.2 and back breaks no request, stream or 
     assert.deepEqual([pushed.outcome, pushed.version, pushed.to], ["live", version, at + 1]);
     const info = await serverInfo(fixture.admin);
     assert.deepEqual([info.epoch, info.version, info.state], [at + 1, version, "LIVE"]);
-    assert.equal(Deno.readLinkSync(fixture.directory.at("slots/envoy/current")), pushed.digest);
+    assert.equal((await listStoredBinaries(epochd)).find(({ current }) => current)?.digest, pushed.digest);
     await waitForHandoff(epochd, at + 1, "done");
   }
   const report = await traffic.stop();
@@ -83,9 +83,9 @@ Deno.test("pushing Envoy 1.38.3 to 1.40.2 and back breaks no request, stream or 
   assertExitedCleanly(epochd, [0, 1, 2, 3]);
   const binaries = await listStoredBinaries(epochd);
   assert.deepEqual(mapRolesByVersion(binaries), {
-    "1.38.3": { running: true, current: true, previous: false },
-    "1.39.3": { running: false, current: false, previous: true },
-    "1.40.2": { running: false, current: false, previous: false },
+    "1.38.3": { running: true, current: true },
+    "1.39.3": { running: false, current: false },
+    "1.40.2": { running: false, current: false },
   });
 });
 

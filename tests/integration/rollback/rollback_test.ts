@@ -16,7 +16,8 @@ import {
   installByRename,
   waitForHandoff,
 } from "../fixture.ts";
-import { listStoredBinaries, readBinaryStoreSymlink, startWithBinaryStore } from "../push/helpers.ts";
+import { waitForSync } from "../desired/helpers.ts";
+import { hashEnvoy, readDesiredVersion, startWithBinaryStore } from "../push/helpers.ts";
 
 const WATCHED = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000, extraArguments: ["--debounce", "50ms"] };
 
@@ -43,10 +44,10 @@ async function assertServes(fixture: Fixture, epochd: Epochd, generation: string
 }
 
 /** Starts Envoy 1.39.3, replaces its file with 1.40.2, and waits for the handoff. */
-async function startAndUpgradeInPlace(fixture: Fixture) {
+async function startAndUpgradeInPlace(fixture: Fixture, more = ["--binary-dir", fixture.directory.at("slots")]) {
   const installed = fixture.directory.at("envoy");
   installByRename(envoyPath("1.39.3"), installed);
-  const options = { ...WATCHED, envoyPath: installed, extraArguments: ["--watch-binary"] };
+  const options = { ...WATCHED, envoyPath: installed, extraArguments: ["--watch-binary", ...more] };
   const epochd = await fixture.start(options);
   // The command waits until the first revision is written.
   await run(epochd, "history");
@@ -134,18 +135,14 @@ Deno.test("--to restores bootstrap, flags and binary with one handoff, or nothin
   await run(epochd, "rollback", "--to", "1", "--wait");
   await assertServes(fixture, epochd, "first");
   assertNoFailures(await traffic.stop());
-  assert.deepEqual([(await serverInfo(fixture.admin)).version, readBinaryStoreSymlink(fixture, "current")], [
-    "1.39.3",
-    undefined,
-  ]);
+  assert.deepEqual([(await serverInfo(fixture.admin)).version, await readDesiredVersion(epochd)], ["1.39.3", "1.39.3"]);
   assert.doesNotMatch(readServingArguments(epochd), /service-zone/);
 
-  const [stored] = await listStoredBinaries(epochd);
-  Deno.removeSync(fixture.directory.at("slots/envoy", stored!.digest), { recursive: true });
+  Deno.removeSync(fixture.directory.at("slots/envoy", hashEnvoy("1.40.2")), { recursive: true });
   const [, pushed] = JSON.parse(await run(epochd, "history", "--kind", "revision", "--json"));
   const refused = await epochd.command("rollback", "--to", String(pushed.id));
   assert.match(refused.stderr, /nothing was changed: cannot roll back service envoy to revision \d+: /);
-  assert.equal(await run(epochd, "config", "get", "services.envoy.envoy_args", "--json"), "[]\n");
+  assert.doesNotMatch(readServingArguments(epochd), /service-zone/);
   assert.equal(findEvents(epochd, "handoff_began").length, 4);
 });
 
@@ -159,8 +156,8 @@ Deno.test("an automatic rollback also restores envoy_args, and `epochd rollback`
   await run(epochd, ...setZone("bad", "services.envoy.probation=10m"));
   Deno.kill(Number(findEvents(epochd, "epoch_live").at(-1)!.pid), "SIGKILL");
   await until("the last good plan serves", () => findEvents(epochd, "epoch_live").length === 4);
-  await epochd.waitForEvent("config_applied", ({ source }) => source === "probation");
-  assert.equal(await run(epochd, "config", "get", "services.envoy.envoy_args", "--json"), "[]\n");
+  assert.doesNotMatch(readServingArguments(epochd), /service-zone/);
+  assert.match(await run(epochd, "status"), /envoy_args differs from what runs/);
   assert.match(
     await run(epochd, "history", "--kind", "revision"),
     /\n\d+ \* .*automatic rollback.*\n\d+ .* rolled back /,
@@ -170,7 +167,7 @@ Deno.test("an automatic rollback also restores envoy_args, and `epochd rollback`
     /already been rolled back automatically.*--to (\d+)/.exec((await epochd.command("rollback")).stderr) ?? [];
   assert.match(
     await run(epochd, "rollback", "--to", id, "--wait"),
-    /^rolled back to revision \d+,.*\n.*probation: 10m -> 1s/,
+    /^rolled back to revision \d+\n.*bootstrap/,
   );
   await editBootstrap(fixture, epochd, "third");
   assert.doesNotMatch(readServingArguments(epochd), /service-zone/);
@@ -182,7 +179,10 @@ Deno.test("a rollback restores a binary that was replaced in place, and leaves t
   await run(epochd, "rollback", "--wait");
   assert.equal((await serverInfo(fixture.admin)).version, "1.39.3");
   assert.match(await run(epochd, "status"), /\/envoy differs from what runs/);
-  assert.match((await epochd.command("status", "--check")).stdout, /^WARNING: \S+\/envoy differs from what runs/);
+  assert.match(
+    (await epochd.command("status", "--check")).stdout,
+    /^WARNING: envoy: \S+\/envoy differs from what runs/,
+  );
 });
 
 Deno.test("status shows a refused bootstrap while the binary is rolled back, also after a restart", async () => {
@@ -195,22 +195,23 @@ Deno.test("status shows a refused bootstrap while the binary is rolled back, als
   assert.match((await first.command("reload")).stderr, /the settings are valid, but the new epoch .* failed/);
   const epochd = await restartEpochd(fixture, first, options);
   await epochd.waitForEvent("last_good_started");
-  assert.match(await run(epochd, "status"), /listners.*last good bootstrap was started instead/);
+  assert.match(await run(epochd, "status"), /listners.*another plan was started instead/);
 });
 
-Deno.test("after a restart of epochd, a rollback to a replaced binary is refused with a remedy", async () => {
+Deno.test("without binary_dir, a rollback to a replaced binary is refused with a remedy", async () => {
   await using fixture = createFixture();
-  const { epochd: first, options } = await startAndUpgradeInPlace(fixture);
-  const epochd = await restartEpochd(fixture, first, options);
+  const { epochd } = await startAndUpgradeInPlace(fixture, []);
   const { code, stderr } = await epochd.command("rollback", "--to", "1");
   assert.equal(code, 1);
-  assert.match(stderr, /\(1\.39\.3\) is no longer at .*; install that Envoy again/);
+  assert.match(stderr, /is no longer at .*binary_dir is not set/);
 });
 
-Deno.test("a rollback right after an edit waits for the debounce, and undoes that edit", async () => {
+Deno.test("a rollback right after an edit cancels it during its debounce", async () => {
   await using fixture = createFixture();
   const epochd = await fixture.start({ extraArguments: ["--debounce", "5s"] });
   fixture.editBootstrap({ generation: "second" });
   await epochd.waitForEvent("content_changed");
-  assert.match(await run(epochd, "rollback", "--wait"), /^rolled back to revision 1/);
+  assert.match(await run(epochd, "rollback", "--wait"), /^rolled back to revision 1\n.*keeps its epoch/);
+  await waitForSync(epochd, "rolled_back");
+  assert.deepEqual(findEvents(epochd, "handoff_began"), []);
 });

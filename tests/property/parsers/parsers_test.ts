@@ -17,13 +17,11 @@ import {
   parseListeningUnixRows,
   parseUnconnectedUdpRows,
 } from "../../../lib/adapters/sockets/socket_tables.ts";
-import { parsePendingSwitch } from "../../../lib/adapters/binary_store/links.ts";
 import { parseAffinity, parseCgroupMounts, parseCgroupPaths, parseCpuMax } from "../../../lib/adapters/system/cpus.ts";
 import { buildBaseline, recordTraffic } from "../../../lib/core/probation/baseline.ts";
 import { property } from "../check.ts";
 
 const natural = (max = 4_294_967_295) => fc.integer({ min: 0, max });
-const digest = fc.string({ unit: fc.constantFrom(..."0123456789abcdef"), minLength: 64, maxLength: 64 });
 /** An arbitrary process or socket name, which may contain anything except a newline. */
 const anyName = fc.string({ unit: fc.constantFrom(..."ab ()0:@/.-_"), maxLength: 15 });
 
@@ -216,32 +214,6 @@ property(
       Number.isInteger(read.epoch) && read.epoch >= 0 && Number.isInteger(read.concurrency) && read.concurrency > 0,
     );
     if (read.admin.kind === "tcp") assert.ok(read.admin.port >= 1 && read.admin.port <= 65_535);
-  },
-);
-
-const anyJson = fc.jsonValue({ maxDepth: 2 });
-const pending = fc.record({ digest, before: fc.record({ current: digest, previous: digest }, { requiredKeys: [] }) });
-const pendingText = fc.oneof(
-  pending.map((one) => JSON.stringify(one)),
-  fc.record({ digest: anyJson, before: anyJson, lastGood: anyJson }, { requiredKeys: [] }).map((one) =>
-    JSON.stringify(one)
-  ),
-  anyJson.map((one) => JSON.stringify(one)),
-);
-
-property(
-  "a corrupt pending.json never yields anything but valid digests",
-  fc.oneof(pendingText, withRandomCorruption(pendingText)),
-  {
-    runs: 600,
-  },
-  (text) => {
-    const read = parseOrUndefined(() => parsePendingSwitch(text));
-    fc.pre(isJson(text));
-    // Rejecting the record is a correct outcome.
-    if (read === undefined) return;
-    const named = [read.digest, ...[read.before, read.lastGood].flatMap((links) => [links?.current, links?.previous])];
-    for (const one of named) if (one !== undefined) assert.match(one, /^[0-9a-f]{64}$/);
   },
 );
 

@@ -8,6 +8,7 @@
 import type { ChildSignal, Effect } from "../../../lib/core/model/effect.ts";
 import type { AdminAddress, Plan } from "../../../lib/core/model/epoch.ts";
 import type { EventData, SuccessorCheckResult } from "../../../lib/core/model/event.ts";
+import { decodeFlags, FILE_INPUTS, type Inputs, toInputs } from "../../../lib/core/model/inputs.ts";
 import type { Fact } from "../../../lib/core/model/fact.ts";
 import type { PeerObservation, PeerQuery } from "../../../lib/core/model/peer_observation.ts";
 import type { PodSlot } from "../../../lib/core/model/pod_slot.ts";
@@ -24,13 +25,15 @@ import { trafficOf } from "../../transcripts/traffic.ts";
 import { type Envoy, type Flaw, hasAcceptingParent, type Node } from "./node.ts";
 
 const PLAN: Plan = {
-  key: "b0+x0",
-  bootstrapDigest: "b0",
-  binaryDigest: "x0",
+  bootstrap: "b0",
+  binary: "x0",
+  flags: "",
   bootstrapPath: "/state/b0",
   binaryPath: "/envoy",
   admin: { kind: "tcp", host: "127.0.0.1", port: 9901 },
 };
+
+const FILES = { bootstrap: { kind: "usable", digest: "b0" }, binary: { kind: "usable", digest: "x0" } } as const;
 
 export class Pod {
   state: State = initialState;
@@ -57,6 +60,9 @@ export class Pod {
     this.keptSockets.setServingEpoch(node.committed?.number);
     node.servingEpochListeners.push((epoch) => this.keptSockets.setServingEpoch(epoch));
     if (activeSlot !== undefined) this.submitEvent({ kind: "slot_named", slot: activeSlot });
+    for (const subject of FILE_INPUTS) {
+      this.submitEvent({ kind: "content", subject, content: FILES[subject], jitter: 0 });
+    }
     this.submitEvent({ kind: "start" });
   }
 
@@ -87,10 +93,10 @@ export class Pod {
     source: "signal" | "api",
     how: { readonly takeover?: boolean; readonly cold?: boolean } = {},
   ): void {
-    this.submitEvent({
-      kind: "trigger",
-      trigger: { source, requests: [], when: "always", force: false, jitter: 0, ...how },
-    });
+    const files = { ...FILES, atMs: this.node.scheduler.nowMs };
+    const { takeover, cold } = how;
+    if (takeover) this.submitEvent({ kind: "takeover", request: { requests: [], cold }, files });
+    else this.submitEvent({ kind: "request", request: { kind: "restart", source, cold }, files });
   }
 
   /** Sends SIGKILL to this supervisor's Envoy with the highest epoch. */
@@ -197,7 +203,7 @@ export class Pod {
           this.submitEvent({
             kind: "preflight_passed",
             attempt: effect.attempt,
-            plan: this.#buildEnvoyLaunchPlan(),
+            plan: this.#buildEnvoyLaunchPlan(effect.plan),
             cached: false,
           });
         });
@@ -382,9 +388,9 @@ export class Pod {
     return { admin: PLAN.admin, baseId: 7, concurrency: 2, uid: 0, drainTimeMs, ...names };
   }
 
-  #buildEnvoyLaunchPlan(): Plan {
-    const { drainTimeMs, parentShutdownTimeMs } = this.settings;
-    return { ...PLAN, drainTimeMs, parentShutdownTimeMs };
+  #buildEnvoyLaunchPlan(requested: Inputs): Plan {
+    const { drainTimeMs, parentShutdownTimeMs } = decodeFlags(requested.flags);
+    return { ...PLAN, ...toInputs(requested), drainTimeMs, parentShutdownTimeMs };
   }
 
   #findEnvoy(attempt: number): Envoy | undefined {

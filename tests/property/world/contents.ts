@@ -1,113 +1,111 @@
 /**
- * Simulates the current bootstrap file and Envoy binary, which change through edits, binary pushes and rollbacks. Also
- * computes whether they pass preflight validation.
+ * Simulates what outlasts a supervisor: the bootstrap file and the Envoy binary, the store of their content, and the
+ * journal. Also computes whether a plan passes its preflight.
  *
  * @module
  */
 
-import type { Effect } from "../../../lib/core/model/effect.ts";
+import type { PreflightRequest } from "../../../lib/core/model/effect.ts";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
-import type { WatchedFile } from "../../../lib/core/model/event.ts";
-import type { Substitutes } from "../../../lib/core/model/probation.ts";
+import type { SavedPlans } from "../../../lib/core/model/desired.ts";
+import {
+  type Content,
+  FILE_INPUTS,
+  type Inputs,
+  NO_CONTENT,
+  type WatchedFile,
+} from "../../../lib/core/model/inputs.ts";
 import { type Refusal, refusal } from "../../../lib/core/model/refusal.ts";
 import type { Behaviour } from "./envoys.ts";
 
-export interface Content {
-  readonly digest: string;
-  readonly behaviour: Behaviour;
-  readonly usable: boolean;
+export type PreflightResult =
+  | { readonly kind: "passed"; readonly plan: Plan; readonly unavailable?: string }
+  | { readonly kind: "refused"; readonly refusal: Refusal };
+
+/** Returns `BOOTSTRAP+BINARY`. */
+export function nameOf(plan: Inputs | undefined): string | undefined {
+  return plan && `${plan.bootstrap}+${plan.binary}`;
 }
 
-export type FileContents = Readonly<Record<WatchedFile, Content>>;
+export class SimulatedDisk {
+  /** Every content that each file has had, oldest first. */
+  readonly edits: Record<WatchedFile, string[]> = { bootstrap: ["b0"], binary: ["x0"] };
+  journal: SavedPlans = { overrides: {} };
+  /** The number of actions so far, which makes digests and request ids unique. */
+  actions = 0;
+  readonly #behaviours = new Map<string, Behaviour>();
+  readonly #unusable = new Set<WatchedFile>();
+  readonly #stored = { bootstrap: new Set<string>(), binary: new Set<string>() };
+  readonly #collected = new Set<string>();
 
-export type PreflightResult = { readonly kind: "passed"; readonly plan: Plan } | {
-  readonly kind: "refused";
-  readonly refusal: Refusal;
-  readonly checkedDigests?: Pick<Plan, "bootstrapDigest" | "binaryDigest">;
-};
-
-const storedBinaryPath = (digest: string): string => `/store/${digest}`;
-
-export class SimulatedFiles {
-  current: FileContents = {
-    bootstrap: { digest: "b0", behaviour: "good", usable: true },
-    binary: { digest: "x0", behaviour: "good", usable: true },
-  };
-  /** Digests of pushed binaries that were rolled back. */
-  readonly rolledBack = new Set<string>();
-  readonly #known = new Map<string, Content>([["b0", this.current.bootstrap], ["x0", this.current.binary]]);
-  readonly #writes: (() => void)[] = [];
-  #push: { readonly digest: string; readonly before: Content } | undefined;
-
-  setFileContent(subject: WatchedFile, content: Content): void {
-    this.#known.set(content.digest, content);
-    this.current = { ...this.current, [subject]: content };
+  define(digest: string, behaviour: Behaviour): void {
+    this.#behaviours.set(digest, behaviour);
   }
 
-  /** The digest of a pushed binary must start with `s`. */
-  pushBinary(binary: Content): void {
-    this.#push = { digest: binary.digest, before: this.current.binary };
-    this.setFileContent("binary", binary);
+  write(subject: WatchedFile, digest: string): void {
+    this.edits[subject].push(digest);
+    this.#unusable.delete(subject);
   }
 
-  /**
-   * Queues an update of the symlinks that select the stored Envoy binary, to either keep or roll back a pushed binary.
-   * Returns a function that performs the oldest queued update, so that updates happen in order, as in the real epochd.
-   */
-  queueBinarySymlinkUpdate(effect: Extract<Effect, { kind: "keep_links" | "undo_links" }>): () => void {
-    const push = this.#push;
-    this.#writes.push(() => {
-      const isOpen = push !== undefined && push === this.#push;
-      if (isOpen) this.#push = undefined;
-      if (effect.kind === "keep_links") return;
-      const { path, died } = effect;
-      if (isOpen) {
-        if (this.current.binary.digest !== push.digest || path === storedBinaryPath(push.digest)) return;
-        this.setFileContent("binary", push.before);
-        this.rolledBack.add(push.digest);
-      }
-      if (!isOpen && died !== undefined && storedBinaryPath(this.current.binary.digest) !== died) return;
-      const serving = [...this.#known.values()].find(({ digest }) => storedBinaryPath(digest) === path);
-      if (serving !== undefined) this.setFileContent("binary", serving);
-    });
-    return () => this.#writes.shift()?.();
+  spoil(subject: WatchedFile): void {
+    this.#unusable.add(subject);
   }
 
-  /** Returns what a preflight reads: the current files, or their substitutes. */
-  read({ snapshot, binary, insteadOf }: Substitutes): FileContents {
-    const choose = (subject: WatchedFile, substitute: string | undefined): Content => {
-      const [content, replaced] = [this.current[subject], insteadOf?.[subject]];
-      const isReplaced = replaced === undefined || (content.usable && content.digest === replaced);
-      if (substitute === undefined || !isReplaced) return content;
-      return { digest: substitute, behaviour: this.#known.get(substitute)?.behaviour ?? "good", usable: true };
+  /** Reads a file. A bootstrap is stored as it is read, and a binary only once it has served. */
+  read(subject: WatchedFile): Content {
+    if (this.#unusable.has(subject)) return { kind: "unusable", problem: "ENOENT" };
+    const digest = this.edits[subject].at(-1)!;
+    if (subject === "bootstrap") this.store(subject, digest);
+    return { kind: "usable", digest };
+  }
+
+  store(subject: WatchedFile, digest: string): void {
+    this.#stored[subject].add(digest);
+    this.#collected.delete(digest);
+  }
+
+  /** Removes the stored content that neither the core nor the journal uses. */
+  collect(subject: WatchedFile, inUse: readonly string[]): void {
+    for (const digest of this.#stored[subject]) {
+      if (inUse.includes(digest) || digest === this.journal.lastGood?.[subject]) continue;
+      this.#stored[subject].delete(digest);
+      this.#collected.add(digest);
+    }
+  }
+
+  /** Returns the content of a plan that was stored, and has been collected since. */
+  listCollected(plan: Inputs): readonly string[] {
+    return FILE_INPUTS.filter((name) => this.#collected.has(plan[name]) && this.edits[name].at(-1) !== plan[name])
+      .map((name) => plan[name]);
+  }
+
+  behaviourOf({ bootstrap, binary }: Inputs): Behaviour {
+    return [bootstrap, binary].map((one) => this.#behaviours.get(one) ?? "good").find((one) => one !== "good") ??
+      "good";
+  }
+
+  preflight({ plan: requested, depth, isExact }: PreflightRequest): PreflightResult {
+    const unreadable = { kind: "refused", refusal: refusal("bootstrap_unreadable", "it is a directory") } as const;
+    if (FILE_INPUTS.some((name) => requested[name] === NO_CONTENT)) return unreadable;
+    const file = this.read("binary");
+    const isGone = !this.#stored.binary.has(requested.binary) &&
+      (file.kind !== "usable" || file.digest !== requested.binary);
+    if (isGone && (isExact || file.kind !== "usable")) {
+      return { kind: "refused", refusal: refusal("binary_missing", "it was replaced") };
+    }
+    const plan = isGone && file.kind === "usable" ? { ...requested, binary: file.digest } : requested;
+    const behaviours = FILE_INPUTS.map((name) => this.#behaviours.get(plan[name]));
+    if (behaviours.includes("unreadable")) return unreadable;
+    if (depth === "full" && behaviours.includes("refused")) {
+      return { kind: "refused", refusal: refusal("bootstrap_invalid", "no such field: 'foo'") };
+    }
+    const { bootstrap, binary, flags } = plan;
+    const paths = { bootstrapPath: `/state/${bootstrap}`, binaryPath: `/store/${binary}` };
+    const admin = { kind: "tcp", host: "127.0.0.1", port: 9901 } as const;
+    return {
+      kind: "passed",
+      plan: { bootstrap, binary, flags, ...paths, admin, referencedFiles: "same" },
+      unavailable: isGone ? "it was replaced" : undefined,
     };
-    return { bootstrap: choose("bootstrap", snapshot), binary: choose("binary", binary?.digest) };
   }
-
-  envoyBehaviourFor({ bootstrapDigest, binaryDigest }: Plan): Behaviour {
-    const [bootstrap, binary] = [bootstrapDigest, binaryDigest].map((one) => this.#known.get(one)?.behaviour ?? "good");
-    return (bootstrap === "good" ? binary : bootstrap) ?? "good";
-  }
-}
-
-export function simulatePreflight({ bootstrap, binary }: FileContents, depth: "first" | "full"): PreflightResult {
-  const checkedDigests = { bootstrapDigest: bootstrap.digest, binaryDigest: binary.digest };
-  const behaviours = [bootstrap.behaviour, binary.behaviour];
-  if (!bootstrap.usable || !binary.usable || behaviours.includes("unreadable")) {
-    return { kind: "refused", refusal: refusal("bootstrap_unreadable", "it is a directory") };
-  }
-  if (depth === "full" && behaviours.includes("refused")) {
-    return { kind: "refused", refusal: refusal("bootstrap_invalid", "no such field: 'foo'"), checkedDigests };
-  }
-  return {
-    kind: "passed",
-    plan: {
-      ...checkedDigests,
-      key: `${bootstrap.digest}+${binary.digest}`,
-      bootstrapPath: `/state/${bootstrap.digest}`,
-      binaryPath: storedBinaryPath(binary.digest),
-      ...(binary.digest.startsWith("s") && { isBinaryStored: true }),
-      admin: { kind: "tcp", host: "127.0.0.1", port: 9901 },
-    },
-  };
 }

@@ -9,13 +9,16 @@ import type { Plan } from "../../../lib/core/model/epoch.ts";
 import { type EventData, type SuccessorCheckResult, TIMER_NAMES } from "../../../lib/core/model/event.ts";
 import type { PeerObservation } from "../../../lib/core/model/peer_observation.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
+import { encodeFlags } from "../../../lib/core/model/inputs.ts";
+import { DEFAULTS } from "../../transcripts/settings.ts";
 import { trafficOf } from "../../transcripts/traffic.ts";
 
+const FLAGS = encodeFlags(DEFAULTS);
 const PUBLIC_ADMIN = { kind: "tcp", host: "127.0.0.1", port: 9901 } as const;
 const plan: fc.Arbitrary<Plan> = fc.constantFrom("b0", "b1", "b2").map((digest) => ({
-  key: `${digest}+x0`,
-  bootstrapDigest: digest,
-  binaryDigest: "x0",
+  bootstrap: digest,
+  binary: "x0",
+  flags: FLAGS,
   bootstrapPath: `/state/${digest}`,
   binaryPath: "/envoy",
   admin: PUBLIC_ADMIN,
@@ -62,32 +65,49 @@ const observation: fc.Arbitrary<PeerObservation> = fc.record({
 }, { requiredKeys: ["heartbeat", "isOwnRecord", "epochs"] });
 
 const traffic = fc.nat(1_000).chain((total) => fc.nat(total).map((failed) => trafficOf({ total, failed })));
-const rolledBackFile = fc.record({ path: text, digest, refusal: fc.constant(refusal("probation_failed", "why")) });
+const inputs = fc.record({ bootstrap: digest, binary: digest, flags: fc.constant(FLAGS) });
+const content = fc.oneof(
+  fc.record({ kind: kind("usable"), digest }),
+  fc.record({ kind: kind("unusable"), problem: text }),
+);
+const files = fc.record({ bootstrap: content, binary: content, atMs: fc.nat({ max: 200_000 }) });
+const options = { force: fc.boolean(), cold: fc.boolean() };
+const request = { id: fc.constantFrom("r1", "r2", undefined), ...options };
+const override = fc.oneof(
+  fc.record({ kind: kind("rollback"), accepted: digest, use: digest, refusal: why }),
+  fc.record({
+    kind: kind("push"),
+    accepted: digest,
+    use: digest,
+    isOnProbation: fc.constantFrom(true as const, undefined),
+  }),
+);
 
 /** One generator for each kind of event, independent of the core's state. */
 export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>> = {
   start: fc.record({ kind: kind("start") }),
-  trigger: fc.record({
-    kind: kind("trigger"),
-    trigger: fc.record({
-      source: fc.constantFrom("signal", "bootstrap", "api", "retry", "push", "rollback"),
-      requests: fc.array(fc.constantFrom("r1", "r2"), { maxLength: 2 }),
-      when: fc.constantFrom("always" as const, "changed" as const),
-      force: fc.boolean(),
-      rollbackTo: fc.constantFrom(undefined, undefined, { snapshot: "b0", fileDigests: { bootstrap: "b1" } }),
-      isBinarySwitch: fc.boolean(),
-      jitter: fc.constantFrom(0, 0.5, 1),
-    }),
-  }),
-  content: fc.record({
-    kind: kind("content"),
-    subject,
-    content: fc.oneof(
-      fc.record({ kind: kind("usable"), digest }),
-      fc.record({ kind: kind("unusable"), problem: text }),
+  request: fc.record({
+    kind: kind("request"),
+    files,
+    request: fc.oneof(
+      fc.record({ kind: kind("restart"), source: fc.constantFrom("signal", "api"), ...request }),
+      fc.record({
+        kind: kind("settings"),
+        source: fc.constantFrom("config", "api"),
+        jitter: fc.constantFrom(0, 1),
+        ...request,
+      }),
+      fc.record({ kind: kind("push"), binary: digest, ...request }),
+      fc.record({ kind: kind("rollback"), to: inputs, ...request }),
+      fc.record({ kind: kind("hand_back"), bootstrap: digest, ...request }),
     ),
-    jitter: fc.constantFrom(0, 1),
   }),
+  takeover: fc.record({
+    kind: kind("takeover"),
+    files,
+    request: fc.record({ requests: fc.constant(["r3"]), ...options }),
+  }),
+  content: fc.record({ kind: kind("content"), subject, content, jitter: fc.constantFrom(0, 1) }),
   referenced_file_changed: fc.record({
     kind: kind("referenced_file_changed"),
     path: text,
@@ -103,21 +123,15 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
   stop: fc.record({ kind: kind("stop"), source: text }),
   reopen_logs: fc.record({ kind: kind("reopen_logs") }),
   terminate_requested: fc.record({ kind: kind("terminate_requested"), epoch }),
-  preflight_passed: fc.record({ kind: kind("preflight_passed"), attempt, plan, cached: fc.boolean() }),
-  preflight_refused: fc.record(
-    {
-      kind: kind("preflight_refused"),
-      attempt,
-      refusal: why,
-      checkedDigests: fc.record({ bootstrapDigest: digest, binaryDigest: digest }),
-    },
-    { requiredKeys: ["kind", "attempt", "refusal"] },
-  ),
-  checked_early: fc.record({
-    kind: kind("checked_early"),
-    refusal: why,
-    checkedDigests: fc.record({ bootstrapDigest: digest, binaryDigest: digest }),
+  preflight_passed: fc.record({
+    kind: kind("preflight_passed"),
+    attempt,
+    plan,
+    cached: fc.boolean(),
+    unavailable: fc.constantFrom(undefined, undefined, "why"),
   }),
+  preflight_refused: fc.record({ kind: kind("preflight_refused"), attempt, refusal: why }),
+  plan_checked: fc.record({ kind: kind("plan_checked"), plan: inputs, refusal: fc.option(why, { nil: undefined }) }),
   draining_observed: fc.record({
     kind: kind("draining_observed"),
     sentAtMs: fc.nat({ max: 200_000 }),
@@ -206,13 +220,13 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
       fc.record({ kind: kind("failed"), detail: text }),
     ),
   }),
-  binary_not_kept: fc.record({ kind: kind("binary_not_kept"), attempt, problem: text }),
   marker: fc.record({ kind: kind("marker"), problem: fc.option(text, { nil: undefined }) }),
   unwatched: fc.record({ kind: kind("unwatched"), subject }),
-  last_good_found: fc.record({
-    kind: kind("last_good_found"),
-    rolledBack: fc.record({ bootstrap: rolledBackFile, binary: rolledBackFile }, { requiredKeys: [] }),
-    firstStart: fc.constantFrom({ snapshot: "b0" }, undefined),
+  saved_plans: fc.record({
+    kind: kind("saved_plans"),
+    overrides: fc.record({ bootstrap: override, binary: override }, { requiredKeys: [] }),
+    lastGood: fc.option(inputs, { nil: undefined }),
+    approvedBootstrap: fc.constantFrom("b0", undefined),
   }),
   approvals: fc.record({
     kind: kind("approvals"),
@@ -223,7 +237,6 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
     }),
   }),
   settings: fc.record({ kind: kind("settings") }),
-  links_written: fc.record({ kind: kind("links_written") }),
   handoff_lock: fc.record({ kind: kind("handoff_lock"), attempt, taken: fc.boolean() }),
   peers_observed: fc.record({ kind: kind("peers_observed"), sentAtMs: fc.nat({ max: 200_000 }), observation }),
   published: fc.record({ kind: kind("published"), problem: fc.option(text, { nil: undefined }) }),

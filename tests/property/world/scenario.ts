@@ -6,18 +6,19 @@
 
 import fc from "fast-check";
 import type { Settings } from "../../../lib/core/model/settings.ts";
-import type { WatchedFile } from "../../../lib/core/model/event.ts";
+import type { WatchedFile } from "../../../lib/core/model/inputs.ts";
+import { SimulatedDisk } from "./contents.ts";
 import { DEFAULTS } from "../../transcripts/settings.ts";
 import type { Behaviour } from "./envoys.ts";
 import { isBeingChecked, SupervisorSimulation } from "./world.ts";
 
 export type Action =
   | { readonly kind: "hangup" }
-  | { readonly kind: "rollback" }
+  | { readonly kind: "rollback"; readonly cold?: boolean }
   /** Changes a setting that needs a new epoch, or a file that the bootstrap references. */
   | { readonly kind: "setting" | "certificate" }
   | { readonly kind: "request"; readonly force: boolean; readonly cold?: boolean }
-  | { readonly kind: "push"; readonly behaviour: Behaviour }
+  | { readonly kind: "push"; readonly behaviour: Behaviour; readonly force?: boolean }
   | { readonly kind: "edit"; readonly subject: WatchedFile; readonly behaviour: Behaviour }
   /** Reverts the bootstrap or binary to an earlier version. */
   | { readonly kind: "revert"; readonly subject: WatchedFile; readonly steps: number }
@@ -223,6 +224,30 @@ export const probationScenario: fc.Arbitrary<Scenario> = fc.record({
   ], 4),
 });
 
+const rarely = fc.constantFrom(false, false, false, true);
+const mostlyServes = fc.oneof(afterCommit, fc.constant<Behaviour>("slow"), behaviour);
+
+/** Scenarios with all kinds of request, which often meet a slow handoff, a crash or each other. */
+export const requestScenario: fc.Arbitrary<Scenario> = fc.record({
+  seed: fc.nat(),
+  traffic,
+  settings: fc.record({
+    base: anySettings,
+    rollbackOn: fc.constantFrom(...["never", "crash", "errors"] as const),
+    onCrash: fc.constantFrom(...["restart", "restart", "exit"] as const),
+    watchConfig: fc.boolean(),
+    watchBinary: fc.boolean(),
+  }).map(({ base, ...others }) => ({ ...base, ...others })),
+  actions: timedActions([
+    { weight: 25, arbitrary: fc.record({ kind: fc.constant("edit" as const), subject, behaviour: mostlyServes }) },
+    { weight: 20, arbitrary: fc.record({ kind: fc.constant("request" as const), force: rarely, cold: rarely }) },
+    { weight: 8, arbitrary: fc.record({ kind: fc.constant("push" as const), behaviour: mostlyServes, force: rarely }) },
+    { weight: 12, arbitrary: fc.record({ kind: fc.constant("rollback" as const), cold: rarely }) },
+    { weight: 12, arbitrary: fc.record({ kind: fc.constantFrom(...["setting", "certificate", "hangup"] as const) }) },
+    ...disturbances,
+  ], 8),
+});
+
 /** Scenarios in which only new epochs fail. No Envoy is killed or frozen. */
 export const onlySuccessorsFail: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
@@ -235,51 +260,48 @@ export const onlySuccessorsFail: fc.Arbitrary<Scenario> = fc.record({
 });
 
 /** Runs a scenario's actions, then lets the simulation continue for `settleMs`. */
-export function runScenario(scenario: Scenario, settleMs: number, keepsTrace = true): SupervisorSimulation {
+export function runScenario(
+  scenario: Scenario,
+  settleMs: number,
+  keepsTrace = true,
+  disk = new SimulatedDisk(),
+): SupervisorSimulation {
   const approvals = scenario.hasGate ? { entries: [{ digestPrefix: "" }] } : undefined;
-  const world = new SupervisorSimulation(scenario.settings, scenario.seed, keepsTrace, approvals);
+  const world = new SupervisorSimulation(scenario.settings, scenario.seed, keepsTrace, approvals, disk);
   Object.assign(world.envoys, scenario.traffic);
-  const history: Record<WatchedFile, [string, Behaviour][]> = { bootstrap: [["b0", "good"]], binary: [["x0", "good"]] };
-  let count = 0;
-  for (const { afterMs, action } of scenario.actions) {
-    world.runFor(scenario.actions[count - 1]?.action.kind === "await_check" ? afterMs % 300 : afterMs);
-    count++;
-    applyScenarioAction(world, action, count, history);
+  for (const [index, { afterMs, action }] of scenario.actions.entries()) {
+    world.runFor(scenario.actions[index - 1]?.action.kind === "await_check" ? afterMs % 300 : afterMs);
+    applyScenarioAction(world, action, ++disk.actions);
   }
   world.runFor(settleMs);
   return world;
 }
 
-function applyScenarioAction(
-  world: SupervisorSimulation,
-  action: Action,
-  actionNumber: number,
-  history: Record<WatchedFile, [string, Behaviour][]>,
-): void {
+function applyScenarioAction(world: SupervisorSimulation, action: Action, actionNumber: number): void {
   const living = world.envoys.living;
+  const id = `r${actionNumber}`;
   switch (action.kind) {
     case "hangup":
-      return world.triggerRestart("signal");
+      return world.sendSighup();
     case "rollback":
-      return world.rollBack(`r${actionNumber}`);
+      return world.rollBack(id, { cold: action.cold });
     case "setting":
-      return world.triggerRestart("api", [`r${actionNumber}`], { isSettingsChange: true });
+      return world.changeFlags(id);
     case "certificate":
       return world.submitEvent({ kind: "referenced_file_changed", path: "/cert.pem", jitter: 0 });
     case "request":
-      return world.triggerRestart("api", [`r${actionNumber}`], { force: action.force, cold: action.cold });
+      return world.request({ kind: "restart", source: "api", id, force: action.force, cold: action.cold });
     case "push":
-      return world.pushBinary(`s${actionNumber}`, action.behaviour, `r${actionNumber}`);
-    case "edit": {
-      const digest = `${action.subject === "bootstrap" ? "b" : "x"}${actionNumber}`;
-      history[action.subject].push([digest, action.behaviour]);
-      return world.editFile(action.subject, digest, action.behaviour);
-    }
+      return world.pushBinary(`s${actionNumber}`, action.behaviour, id, { force: action.force });
+    case "edit":
+      return world.editFile(
+        action.subject,
+        `${action.subject === "bootstrap" ? "b" : "x"}${actionNumber}`,
+        action.behaviour,
+      );
     case "revert": {
-      const past = history[action.subject];
-      const [digest, behaviour] = past[Math.max(0, past.length - 2 - action.steps)]!;
-      past.push([digest, behaviour]);
-      return world.editFile(action.subject, digest, behaviour);
+      const past = world.disk.edits[action.subject];
+      return world.editFile(action.subject, past[Math.max(0, past.length - 2 - action.steps)]!);
     }
     case "spoil":
       return world.makeFileUnusable(action.subject);
@@ -316,7 +338,7 @@ function applyScenarioAction(
       world.envoys.connections = action.count;
       return;
     case "await_check":
-      if (world.state.phase.kind === "serving") world.triggerRestart("signal");
+      if (world.state.phase.kind === "serving") world.sendSighup();
       for (let ms = 0; ms < 2_000 && !isBeingChecked(world.state); ms += 5) world.runFor(5);
       return;
     case "reopen":

@@ -7,14 +7,7 @@
 
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { Approvals } from "../../../lib/core/model/gate.ts";
-import type {
-  Event,
-  EventData,
-  TimerName,
-  Trigger,
-  TriggerSource,
-  WatchedFile,
-} from "../../../lib/core/model/event.ts";
+import type { Event, EventData, TimerName } from "../../../lib/core/model/event.ts";
 import type { Fact } from "../../../lib/core/model/fact.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
@@ -22,17 +15,21 @@ import { transition } from "../../../lib/core/transition.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 import { Scheduler } from "./scheduler.ts";
 import { Responder } from "./responder.ts";
-import { type Content, SimulatedFiles, simulatePreflight } from "./contents.ts";
+import { SimulatedDisk } from "./contents.ts";
 import { type Behaviour, type Envoy, Envoys } from "./envoys.ts";
 import { SimulatedKeptSockets } from "./kept_sockets.ts";
 import { Random } from "./random.ts";
 import { VirtualTimers } from "./virtual_timers.ts";
+import type { ChangeRequest, RequestOptions } from "../../../lib/core/model/desired.ts";
+import { FILE_INPUTS, type Inputs, isSamePlan, toInputs, type WatchedFile } from "../../../lib/core/model/inputs.ts";
+import { listContentInUse } from "../../../lib/core/desired/plans.ts";
 
 /** One call of `transition` in a simulation, with its input, its output and the state of the simulated world. */
 export interface TraceStep {
   readonly event: Event;
   readonly before: State;
   readonly after: State;
+  readonly settings: Settings;
   readonly effects: readonly Effect[];
   readonly facts: readonly Fact[];
   /** Timers that are running after the step. */
@@ -75,18 +72,16 @@ export class SupervisorSimulation {
   repairWorks = true;
   readonly #random: Random;
   readonly #timers: VirtualTimers;
-  readonly contents = new SimulatedFiles();
-  readonly #snapshots = new Set<string>();
-  #keptBinaries: readonly string[] = [];
   readonly #cancelled = new Set<number>();
   readonly #eventQueue: EventData[] = [];
   #isStepping = false;
 
   constructor(
-    readonly settings: Settings,
+    public settings: Settings,
     seed: number,
     readonly keepsTrace = true,
     approvals: Approvals | undefined = undefined,
+    readonly disk = new SimulatedDisk(),
   ) {
     this.#random = new Random(seed);
     this.#timers = new VirtualTimers(this.scheduler, (name) => this.submitEvent({ kind: "timer", name }));
@@ -108,8 +103,10 @@ export class SupervisorSimulation {
       seesSockets,
       (event) => this.submitEvent(event),
     );
-    this.#notifyCoreOfFileContent("bootstrap");
-    this.#notifyCoreOfFileContent("binary");
+    for (const subject of FILE_INPUTS) {
+      this.submitEvent({ kind: "content", subject, content: disk.read(subject), jitter: 0 });
+    }
+    this.submitEvent({ kind: "saved_plans", ...disk.journal });
     if (approvals !== undefined) this.submitEvent({ kind: "approvals", approvals });
     this.submitEvent({ kind: "start" });
   }
@@ -137,46 +134,47 @@ export class SupervisorSimulation {
     this.#isStepping = false;
   }
 
-  triggerRestart(source: TriggerSource, requests: readonly string[] = [], options: Partial<Trigger> = {}): void {
-    const trigger = { source, requests, when: "always", force: false, jitter: 0, ...options } as const;
-    this.submitEvent({ kind: "trigger", trigger });
+  /** Reads the files and submits a request, as the runtime does. */
+  request(request: ChangeRequest): void {
+    const files = { bootstrap: this.disk.read("bootstrap"), binary: this.disk.read("binary") };
+    this.submitEvent({ kind: "request", request, files: { ...files, atMs: this.nowMs, referencedFiles: "same" } });
   }
 
-  /** Simulates `epochd rollback` to the plan that served before the newest one, without a switch of the binary store. */
-  rollBack(request: string): void {
+  sendSighup(): void {
+    this.request({ kind: "restart", source: "signal" });
+  }
+
+  /** Changes Envoy's flags, as `epochd config set` does. */
+  changeFlags(id: string): void {
+    this.settings = { ...this.settings, envoyArgs: ["--service-node", id] };
+    this.submitEvent({ kind: "settings" });
+    this.request({ kind: "settings", source: "api", jitter: 0, id });
+  }
+
+  /** Simulates `epochd rollback` to the plan that served before the newest one, which its revision has kept. */
+  rollBack(id: string, options: RequestOptions = {}): void {
     const served = this.envoys.all.filter(({ isCommitted }) => isCommitted).map(({ plan }) => plan);
-    const plan = served.findLast(({ key }) => key !== served.at(-1)?.key) ?? served.at(-1);
-    if (plan === undefined || plan.isBinaryStored || served.at(-1)?.isBinaryStored) return;
-    const { bootstrap, binary } = this.contents.current;
-    const rollbackTo = {
-      snapshot: plan.bootstrapDigest,
-      binary: { digest: plan.binaryDigest, path: plan.binaryPath },
-      fileDigests: { bootstrap: bootstrap.digest, binary: binary.digest },
-    };
-    this.triggerRestart("rollback", [request], { rollbackTo });
+    const plan = served.findLast((one) => !isSamePlan(one, served.at(-1))) ?? served.at(-1);
+    if (plan === undefined || this.state.phase.kind !== "serving" && this.state.phase.kind !== "replacing") return;
+    for (const name of FILE_INPUTS) this.disk.store(name, plan[name]);
+    this.request({ kind: "rollback", to: toInputs(plan), id, ...options });
   }
 
-  editFile(subject: WatchedFile, digest: string, behaviour: Behaviour): void {
-    this.#setFileContent(subject, { digest, behaviour, usable: true });
+  editFile(subject: WatchedFile, digest: string, behaviour?: Behaviour): void {
+    if (behaviour !== undefined) this.disk.define(digest, behaviour);
+    this.disk.write(subject, digest);
+    this.#notifyCoreOfFileContent(subject);
   }
 
   makeFileUnusable(subject: WatchedFile): void {
-    this.#setFileContent(subject, { ...this.contents.current[subject], usable: false });
-  }
-
-  /** Pushes a binary. As in the runtime, the push is ignored if the previous one is unfinished or no epoch serves. */
-  pushBinary(digest: string, behaviour: Behaviour, request: string): void {
-    const { phase, switched } = this.state;
-    const canRequest = switched === undefined || switched.kind === "on_probation";
-    if (!canRequest || (phase.kind !== "serving" && phase.kind !== "replacing")) return;
-    this.contents.pushBinary({ digest, behaviour, usable: true });
-    this.#notifyCoreOfFileContent("binary");
-    this.triggerRestart("push", [request], { isBinarySwitch: true });
-  }
-
-  #setFileContent(subject: WatchedFile, content: Content): void {
-    this.contents.setFileContent(subject, content);
+    this.disk.spoil(subject);
     this.#notifyCoreOfFileContent(subject);
+  }
+
+  pushBinary(binary: string, behaviour: Behaviour, id: string, options: RequestOptions = {}): void {
+    this.disk.define(binary, behaviour);
+    this.disk.store("binary", binary);
+    this.request({ kind: "push", binary, id, ...options });
   }
 
   requestStop(): void {
@@ -199,6 +197,7 @@ export class SupervisorSimulation {
       event,
       before,
       after: state,
+      settings: this.settings,
       effects,
       facts,
       timers: this.#timers.names,
@@ -213,6 +212,15 @@ export class SupervisorSimulation {
     switch (effect.kind) {
       case "preflight":
         return this.#simulatePreflightEffect(effect);
+      case "check_plan":
+        return this.responder.respondAfter(1, 400, () => {
+          const result = this.disk.preflight(effect);
+          this.submitEvent({
+            kind: "plan_checked",
+            plan: effect.plan,
+            refusal: result.kind === "refused" ? result.refusal : undefined,
+          });
+        });
       case "cancel_preflight":
         this.#cancelled.add(effect.attempt);
         return;
@@ -265,22 +273,14 @@ export class SupervisorSimulation {
         return this.responder.respondAfter(0, 10, () => {
           this.submitEvent({ kind: "marker", problem: this.markerWorks ? undefined : "ENOSPC" });
         });
-      case "prune_snapshots":
-        for (const digest of this.#snapshots) if (!effect.keepDigests.includes(digest)) this.#snapshots.delete(digest);
+      case "keep_content":
+        this.disk.store("binary", effect.plan.binary);
+        return FILE_INPUTS.forEach((name) => this.disk.collect(name, listContentInUse(this.state, name)));
+      case "save_overrides":
+        this.disk.journal = { ...this.disk.journal, overrides: effect.overrides };
         return;
-      case "keep_binary":
-        this.#keptBinaries = [...this.#keptBinaries, effect.digest].filter((one) => effect.keepDigests.includes(one));
-        return;
-      case "keep_links":
-      case "undo_links": {
-        const write = this.contents.queueBinarySymlinkUpdate(effect);
-        return this.responder.respondAfter(1, 100, () => {
-          write();
-          this.#notifyCoreOfFileContent("binary");
-          this.submitEvent({ kind: "links_written" });
-        });
-      }
       case "save_last_good":
+        this.disk.journal = { ...this.disk.journal, lastGood: toInputs(effect.plan) };
         return;
       case "set_timer":
         return this.#timers.set(effect.name, effect.afterMs);
@@ -290,35 +290,29 @@ export class SupervisorSimulation {
   }
 
   #simulatePreflightEffect(effect: Extract<Effect, { kind: "preflight" }>): void {
-    const { attempt, depth, snapshot, binary, insteadOf } = effect;
+    const { attempt } = effect;
     const random = this.#random;
-    if (insteadOf !== undefined) this.#checkFilesAreKept(snapshot, binary?.digest);
-    // Read the files partway through the preflight. A later edit arrives as a separate event.
+    this.#checkContentIsKept(effect.plan);
     this.responder.respondAfter(1, 150, () => {
-      const now = this.contents.read(effect);
+      const result = this.disk.preflight(effect);
       this.responder.probeUdpListeners();
       this.responder.respondAfter(1, 250, () => {
         // A cancelled preflight sometimes still delivers its result.
         if (this.#cancelled.has(attempt) && random.chance(0.7)) return;
-        const result = simulatePreflight(now, depth);
         if (result.kind === "refused") return this.submitEvent({ ...result, kind: "preflight_refused", attempt });
-        this.#snapshots.add(now.bootstrap.digest);
         this.submitEvent({ ...result, kind: "preflight_passed", attempt, cached: random.chance(0.5) });
       });
     });
   }
 
-  #checkFilesAreKept(snapshot: string | undefined, binary: string | undefined): void {
-    if (snapshot !== undefined && !this.#snapshots.has(snapshot)) this.#recordViolation("snapshot_gone", snapshot);
-    if (binary !== undefined && !this.#keptBinaries.includes(binary)) this.#recordViolation("binary_gone", binary);
+  #checkContentIsKept(plan: Inputs): void {
+    for (const digest of this.disk.listCollected(plan)) this.#recordViolation("content_collected", digest);
   }
 
   #spawnEnvoy(request: Extract<Effect, { kind: "spawn" }>): void {
     const { attempt, epoch, plan } = request;
-    const hasServed = this.envoys.all.some((envoy) => envoy.isCommitted && envoy.plan === plan);
-    this.#checkFilesAreKept(plan.bootstrapDigest, hasServed ? plan.binaryDigest : undefined);
-    if (this.contents.rolledBack.has(plan.binaryDigest)) this.#recordViolation("undone_started", plan.binaryDigest);
-    const behaviour = this.contents.envoyBehaviourFor(plan);
+    this.#checkContentIsKept(plan);
+    const behaviour = this.disk.behaviourOf(plan);
     if (behaviour === "not_spawned") {
       return this.submitEvent({ kind: "spawn_failed", attempt, refusal: refusal("spawn_failed", "ENOEXEC") });
     }
@@ -335,9 +329,7 @@ export class SupervisorSimulation {
 
   #notifyCoreOfFileContent(subject: WatchedFile): void {
     this.responder.scheduleAfterRandomDelay(0, 60, () => {
-      const { digest, usable } = this.contents.current[subject];
-      const content = usable ? { kind: "usable" as const, digest } : { kind: "unusable" as const, problem: "ENOENT" };
-      this.submitEvent({ kind: "content", subject, content, jitter: this.#random.next() });
+      this.submitEvent({ kind: "content", subject, content: this.disk.read(subject), jitter: this.#random.next() });
     });
   }
 

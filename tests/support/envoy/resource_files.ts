@@ -43,7 +43,7 @@ admin: {address: {socket_address: {address: 127.0.0.1, port_value: ${port}}}}
 node: {id: one, cluster: edge}`;
   const bootstrapPath = dir.write("envoy.yaml", text);
   const admin = { kind: "tcp", host: "127.0.0.1", port } as const;
-  const plan = { key: "", bootstrapDigest: "", binaryDigest: "", bootstrapPath, binaryPath: envoyPath(version), admin };
+  const plan = { bootstrap: "", binary: "", flags: "", bootstrapPath, binaryPath: envoyPath(version), admin };
   const flags = { baseId, concurrency: 1, drainTimeMs: 1_000, parentShutdownTimeMs: 2_000, userArgs };
   const [checks, signal] = [new EnvoyChecks({ validateTimeoutMs: 120_000 }), new AbortController().signal];
   assert.equal((await checks.validate(plan, flags, "", signal)).refusal, undefined);

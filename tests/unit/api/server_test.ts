@@ -52,6 +52,7 @@ Deno.test("a closing API server removes only its own socket, and the next server
     configuration: first.configFixture.configuration,
     revisions: first.configFixture.revisions,
     rollback: first.configFixture.rollback,
+    flushJournal: () => Promise.resolve(),
     log: { supervisor: (fact) => void logged.push(fact) },
   });
   const second = `api-${Deno.pid}-1.sock`;
@@ -90,6 +91,7 @@ Deno.test("the API server logs why it cannot listen instead of throwing", async 
       configuration,
       revisions,
       rollback,
+      flushJournal: () => Promise.resolve(),
       log,
     }))
       .close();
@@ -117,6 +119,7 @@ Deno.test("the API server removes and logs the stale socket of a killed supervis
     configuration: fixture.configuration,
     revisions: fixture.revisions,
     rollback: fixture.rollback,
+    flushJournal: () => Promise.resolve(),
     log: { supervisor: (fact) => void logged.push(fact) },
   });
   assert.equal(existsSync(dir.at("api-1.sock")), false);

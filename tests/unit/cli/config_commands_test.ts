@@ -152,15 +152,20 @@ Deno.test("reload restarts every service, and rollback restores a revision of th
     (await cli("history")).stdout,
     /^ID +TIME .*\n3 \* .* revision +running +patch +uid .*, pid .* log\.level info to debug\n[^]*1 .* start\n$/,
   );
-  const back = await cli("rollback", "--to", "1");
-  assert.match(back.stdout, /log\.level: debug -> info \(dynamic\)/);
-  // Revisions 1 and 4 have the same content, but only 4 may be marked as running.
+  assert.match((await cli("rollback", "--to", "1")).stdout, /^nothing to do: revision 1 is already running/);
+  const { epochs } = api.configFixture;
+  epochs.begin("edge", "bootstrap", { bootstrap: "second\n" });
+  epochs.finish();
+  const back = await cli("rollback", "--to", "3", "--no-wait");
+  assert.match(back.stdout, /^rolling back to revision 3\n {2}edge: bootstrap \w{12} -> \w{12}\n/);
+  epochs.finish();
+  // Revisions 3 and 5 have the same content, but only 5 may be marked as running.
   const stars = (await cli("history")).stdout.split("\n").filter((line) => line.includes("*"));
   assert.equal(stars.length, 1);
-  assert.match(stars[0]!, /^4 \* /);
+  assert.match(stars[0]!, /^5 \* /);
   const unknown = await cli("rollback", "--to", "77");
   assert.deepEqual([unknown.code, unknown.stdout], [1, ""]);
-  assert.match(unknown.stderr, /revision 77 is not in the history, expected one of: 4, 3, 1/);
+  assert.match(unknown.stderr, /revision 77 is not in the history, expected one of: 5, 4, 3, 1/);
 });
 
 Deno.test("key create prints the key once and stores its hash, and key list and key revoke use its id", async () => {
@@ -226,8 +231,15 @@ Deno.test("--reason is recorded in the audit log, the handoff history, the revis
   const set = await cli("config", "set", "services.edge.watchdog=5s", "--reason", userReason);
   assert.deepEqual([set.code, set.stderr], [0, ""]);
   assert.equal((await cli("config", "set", "services.edge.base_id=9", "--reason", "no")).code, 1);
-  for (const [at, command] of [["restart", "--service", "edge"], ["reload"], ["rollback", "--to", "1"]].entries()) {
+  const { epochs } = api.configFixture;
+  epochs.begin("edge", "bootstrap", { bootstrap: "second\n" });
+  epochs.finish();
+  for (
+    const [at, command] of [["restart", "--service", "edge"], ["reload"], ["rollback", "--to", "1", "--no-wait"]]
+      .entries()
+  ) {
     assert.equal((await cli(...command, "--reason", `why ${at}`)).code, 0, command.join(" "));
+    epochs.finish();
   }
   const audited = api.logged.flatMap((fact) => fact.kind === "api_audit" ? [fact] : []);
   assert.deepEqual(audited.map(({ reason }) => reason), [userReason, "no", "why 0", "why 1", "why 2"]);

@@ -53,6 +53,12 @@ Deno.test("a refusal ends the check immediately, with its name and reason", asyn
   assert.ok(!isServedEverywhere(check));
 });
 
+Deno.test("a pod that serves the bootstrap fails the check if that has failed its probation", async () => {
+  const status = { ...serving("new"), sync: { state: "failing", why: "503" } };
+  const check = await waitForPods(makeClient([makePod("a")], () => status), UNTIL_FINAL);
+  assert.deepEqual([describe(check), isServedEverywhere(check)], [["a refused: 503"], false]);
+});
+
 Deno.test("an obsolete refusal, or one of another bootstrap, is ignored", async () => {
   const status = serving("old", { ...REFUSED, isCurrent: false }, { ...REFUSED, bootstrapDigest: "other" });
   const check = await waitForPods(makeClient([makePod("a")], () => status), ONE_POLL);

@@ -44,7 +44,7 @@ Deno.test("history --since omits handoffs that began earlier", async () => {
   const entries = ["2026-05-01T08:00:00.000Z", "2026-05-01T07:59:59.999Z"].map((at, age) => (
     { kind: "handoff", id: 2 - age, service: "edge", handoff: 2 - age, source: "api", at, outcome: "done" }
   ));
-  dir.write("journal.json", JSON.stringify({ entries }));
+  dir.write("journal.v2.json", JSON.stringify({ entries }));
   const terminal = new FakeTerminal();
   const options = { socket: "", json: true, kind: "all", last: Infinity, stateDir: dir.path } as const;
   assert.equal(await historyCommand({ ...options, sinceMs: Date.parse("2026-05-01T08:00:00Z") }, terminal), 0);

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { SYNC_STATES } from "../../../lib/core/desired/sync.ts";
 import { statusCommand } from "../../../lib/cli/commands/status_command.ts";
 import { formatStatus } from "../../../lib/cli/output/status_text.ts";
 import { createPainter } from "../../../lib/cli/output/terminal.ts";
@@ -133,13 +134,11 @@ Deno.test("the status text explains each reason why a trigger is queued, with th
   ]);
 });
 
-Deno.test("the status text omits refusals that a later successful handoff has superseded", () => {
-  const renderWithRefusal = (more: { readonly isCurrent?: false }) => {
-    const refused = service.refused.map((one) => ({ ...one, ...more }));
-    return formatStatus({ ...status, services: { edge: { ...service, refused } } }, 91_000, createPainter(false));
-  };
-  assert.match(renderWithRefusal({}), /refused 1m0s ago/);
-  assert.doesNotMatch(renderWithRefusal({ isCurrent: false }), /refused/);
+Deno.test("the status text shows a sync status other than synced, with the reason why a change is pending", () => {
+  const render = (sync: ServiceStatus["sync"]) =>
+    formatStatus({ ...status, services: { edge: { ...service, sync } } }, 91_000, createPainter(false));
+  assert.doesNotMatch(render({ state: "synced" }), /sync/);
+  assert.match(render({ state: "pending", why: "not approved" }), /\n {2}sync: pending: not approved\n/);
 });
 
 Deno.test("the status text shows `not ready` and `stopping`, in colour only if colour is enabled", () => {
@@ -195,7 +194,7 @@ Deno.test("status --check reports OK, WARNING or CRITICAL with the exit codes of
   assert.equal((await runStatusCheck({ edge: { ...standsBy, step: "unknown", note: "no version" } }))[0], 1);
   assert.deepEqual(await runStatusCheck({ edge: { ...plain, refused: service.refused }, core: ready }), [
     1,
-    "WARNING: edge refused bootstrap_invalid: no such field\n",
+    "WARNING: edge: refused bootstrap_invalid: no such field\n",
   ]);
   assert.deepEqual(
     await runStatusCheck({ edge: { ...ready, note: "the admin of the serving epoch does not respond" } }),
@@ -214,6 +213,22 @@ Deno.test("status --check reports OK, WARNING or CRITICAL with the exit codes of
   const result = JSON.parse(String(json)) as { code: number; text: string; status: SupervisorStatus };
   assert.deepEqual([code, result.code, result.text], [0, 0, "OK: edge ready"]);
   assert.equal(result.status.services.edge?.ready, true);
+});
+
+Deno.test("status --check is OK only while synced or applying, and critical while failing", async () => {
+  const { note: _note, ...ready } = { ...service, refused: [] };
+  const results = [];
+  for (const state of SYNC_STATES) {
+    results.push([state, ...await runStatusCheck({ edge: { ...ready, sync: { state, why: "why" } } })]);
+  }
+  assert.deepEqual(results, [
+    ["synced", 0, "OK: edge ready\n"],
+    ["applying", 0, "OK: edge ready\n"],
+    ["pending", 1, "WARNING: edge: why\n"],
+    ["refused", 1, "WARNING: edge: why\n"],
+    ["rolled_back", 1, "WARNING: edge: why\n"],
+    ["failing", 2, "CRITICAL: edge: why\n"],
+  ]);
 });
 
 Deno.test("status --check prints CRITICAL on stdout if no supervisor is running", async () => {

@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { chooseFirstBootstrap } from "../../../lib/core/probation/first_start.ts";
+import { chooseFirstBootstrap } from "../../../lib/core/gate/first_start.ts";
 
 const describeChoice = (choices: Omit<Parameters<typeof chooseFirstBootstrap>[0], "starts">, starts: number) => {
   const { from, givenUp } = chooseFirstBootstrap({ ...choices, starts });

@@ -35,7 +35,7 @@ const QUITS: Readonly<Record<string, readonly string[]>> = {
   "during a drain, successor first": [...DRAINING, "---", "exit 3 0", "exit 2 0"],
   "during a drain, predecessor first": [...DRAINING, "---", "exit 2 0", "exit 3 0"],
   "during the drain of a cold restart": [
-    ...["serve", "request r1 cold", "+150 passed 3 b0+x1", "+1 connections 2 3 100"],
+    ...["serve", "request r1 cold reads=b0+x1", "+150 passed 3 b0+x1", "+1 connections 2 3 100"],
     ...["---", "exit 2 0"],
   ],
   "while the first epoch initialises": [
@@ -53,7 +53,7 @@ const OTHER_EXITS: Readonly<Record<string, readonly string[]>> = {
   "a predecessor": [...DRAINING, "+45000 exit 2 0"],
   "a successor before the commit": [...CHECKING, "+60 exit 3 0", "+3 repaired 3 clean"],
   "an epoch that epochd terminates for a cold restart": [
-    ...["serve", "request r1 cold", "+150 passed 3 b0+x1", "+1 connections 2 3 100"],
+    ...["serve", "request r1 cold reads=b0+x1", "+150 passed 3 b0+x1", "+1 connections 2 3 100"],
     ...["fire drain", "+80 exit 2 0"],
   ],
 };

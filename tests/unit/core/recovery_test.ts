@@ -11,9 +11,7 @@ function makePhaseWithInitialisingSuccessor(): Replacing {
       id: 1,
       source: "bootstrap",
       requests: [],
-      when: "changed",
-      force: false,
-      tries: 0,
+      plan: plan("b1"),
       beganAtMs: 1_000,
     },
     step: {

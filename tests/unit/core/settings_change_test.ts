@@ -3,6 +3,7 @@ import type { Epoch } from "../../../lib/core/model/epoch.ts";
 import type { EventData } from "../../../lib/core/model/event.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
+import { encodeFlags } from "../../../lib/core/model/inputs.ts";
 import { transition } from "../../../lib/core/transition.ts";
 import { makeDraining } from "./states.ts";
 import { serviceSchema } from "../../../lib/settings/service_schema.ts";
@@ -11,13 +12,13 @@ import { toServiceConfig } from "../../../lib/settings/service_config.ts";
 
 const settings: Settings = toCoreSettings(toServiceConfig("envoy", serviceSchema.parse({ envoy_config: "/x" })), false);
 
+const accepted = { bootstrap: "b", binary: "c", flags: encodeFlags(settings) };
+
 const epoch: Epoch = {
   attempt: 1,
   number: 0,
   plan: {
-    key: "k",
-    bootstrapDigest: "b",
-    binaryDigest: "c",
+    ...accepted,
     bootstrapPath: "/s/b.yaml",
     binaryPath: "/envoy",
     admin: { kind: "tcp", host: "127.0.0.1", port: 1 },
@@ -31,6 +32,7 @@ const epoch: Epoch = {
 
 const serving: State = {
   ...initialState,
+  accepted,
   attempts: 1,
   phase: {
     kind: "serving",
@@ -52,18 +54,11 @@ Deno.test("a changed watchdog setting reschedules the running watchdog timer", (
 Deno.test("changed debounce and max_draining_epochs settings apply to a trigger that is already waiting", () => {
   const debouncing: State = { ...serving, debouncing: { jitter: 0, subject: "bootstrap" } };
   assert.equal(applyEventAndCollectTimers(debouncing, { kind: "settings" }, { debounceMs: 50 }).set.debounce, 50);
-  const pending = {
-    sources: ["signal"],
-    requests: [],
-    when: "always",
-    force: false,
-    sinceMs: 0,
-    notBeforeMs: 0,
-  } as const;
   const waiting: State = {
     ...serving,
     draining: [makeDraining(2, 0)],
-    pending: { ...pending, waitReason: "predecessor_drains" },
+    requests: [{ source: "signal", requires: {} }],
+    queued: { sources: ["signal"], sinceMs: 0, waitReason: "predecessor_drains" },
   };
   const phaseWithLimit = (maxDrainingEpochs: number) =>
     applyEventAndCollectTimers(waiting, { kind: "settings" }, { maxDrainingEpochs }, 2_000).next.phase.kind;
@@ -84,16 +79,6 @@ Deno.test("a changed live_timeout moves the deadline of a starting child, counte
   assert.equal(applyEventAndCollectTimers(starting, { kind: "settings" }, { liveTimeoutMs: 500 }).set.deadline, 0);
 });
 
-Deno.test("the last seen content of a file is forgotten when it is no longer watched", () => {
-  const seen: State = {
-    ...serving,
-    seen: { bootstrap: { kind: "usable", digest: "other" }, binary: { kind: "usable", digest: "c" } },
-    watch: { bootstrap: "events", binary: "events" },
-  };
-  const { next } = applyEventAndCollectTimers(seen, { kind: "unwatched", subject: "bootstrap" });
-  assert.deepEqual([next.seen, next.watch], [{ binary: { kind: "usable", digest: "c" } }, { binary: "events" }]);
-});
-
 Deno.test("shortening parent_shutdown_time does not shorten the deadline of a handoff in progress", () => {
   const successor: Epoch = { ...epoch, attempt: 2, number: 1, plan: { ...epoch.plan, parentShutdownTimeMs: 600_000 } };
   const { attempt, number, plan, spawnedAtMs } = successor;
@@ -103,7 +88,7 @@ Deno.test("shortening parent_shutdown_time does not shorten the deadline of a ha
     phase: {
       kind: "replacing",
       from: epoch,
-      handoff: { id: 1, source: "api", requests: [], when: "always", force: false, tries: 0, beganAtMs: 0 },
+      handoff: { id: 1, source: "api", requests: [], plan, beganAtMs: 0 },
       step: {
         kind: "initialising",
         child: { attempt, number, plan, spawnedAtMs },

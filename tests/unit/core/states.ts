@@ -9,6 +9,7 @@ import type { Settings } from "../../../lib/core/model/settings.ts";
 import type { DrainingEpoch, Handoff } from "../../../lib/core/model/envoys.ts";
 import { initialState, type Phase, type Serving, type State } from "../../../lib/core/model/state.ts";
 import { launchPlanFromName, privateAdminOf } from "../../transcripts/script.ts";
+import { toInputs } from "../../../lib/core/model/inputs.ts";
 import { DEFAULTS } from "../../transcripts/settings.ts";
 
 export const settings: Settings = DEFAULTS;
@@ -28,9 +29,7 @@ export const handoff: Handoff = {
   id: 1,
   source: "signal",
   requests: [],
-  when: "always",
-  force: false,
-  tries: 0,
+  plan: launchPlanFromName("b0"),
   beganAtMs: 1_000,
 };
 
@@ -51,5 +50,7 @@ export function makeServingState(patch: Partial<Serving> = {}, draining: readonl
 }
 
 export function makeState(phase: Phase, patch: Partial<State> = {}): State {
-  return { ...initialState, attempts: 2, phase, ...patch };
+  const read = (digest: string) => ({ kind: "usable", digest, atMs: 0 }) as const;
+  const observed = { bootstrap: read("b0"), binary: read("x0") };
+  return { ...initialState, observed, accepted: toInputs(launchPlanFromName("b0")), attempts: 2, phase, ...patch };
 }

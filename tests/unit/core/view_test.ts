@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
-import { refusal } from "../../../lib/core/model/refusal.ts";
+import type { WaitReason } from "../../../lib/core/model/desired.ts";
+import { type Refusal, refusal } from "../../../lib/core/model/refusal.ts";
 import { deriveStatus } from "../../../lib/core/status/view.ts";
-import type { QueuedTriggers, State } from "../../../lib/core/model/state.ts";
-import { makeDraining, makeEpoch, makeServingState, makeState } from "./states.ts";
+import type { State } from "../../../lib/core/model/state.ts";
+import { makeDraining, makeEpoch, makeServingState, makeState, plan, settings } from "./states.ts";
 
 /** Returns the status as an API client sees it, without the fields that are undefined. */
 function deriveStatusWithJsonRoundTrip(state: State, nowMs: number): ReturnType<typeof deriveStatus> {
-  return JSON.parse(JSON.stringify(deriveStatus(state, nowMs)));
+  return JSON.parse(JSON.stringify(deriveStatus(state, settings, nowMs)));
 }
 
 Deno.test("the status shows all details of the serving epoch", () => {
@@ -46,7 +47,7 @@ Deno.test("the status shows each draining epoch's age, usage and deadline, which
     [0, 1002, 1_000, 899_000],
   );
   assert.deepEqual([shown?.connections, shown?.busyConnections, shown?.memoryBytes], [5, 2, 9]);
-  assert.equal(deriveStatus({ ...state, stopDrainsAtMs: 9_000 }, 2_500).draining[0]?.endsInMs, 6_500);
+  assert.equal(deriveStatus({ ...state, stopDrainsAtMs: 9_000 }, settings, 2_500).draining[0]?.endsInMs, 6_500);
 });
 
 Deno.test("the status of a hung epoch is not ready, with a note", () => {
@@ -64,33 +65,27 @@ Deno.test("the status is not ready if the ready marker cannot be written", () =>
   assert.deepEqual({ ready, note }, { ready: false, note: "ready marker: no space left on device" });
 });
 
-Deno.test("the status lists refusals with their age", () => {
-  const entry = { refusal: refusal("child_died", "why"), bootstrapDigest: "b1", binaryDigest: "x0", tries: 1 };
-  const { refused } = deriveStatusWithJsonRoundTrip(
-    { ...makeServingState(), refused: [{ ...entry, atMs: 1_500 }] },
-    2_000,
-  );
-  assert.deepEqual(refused, [
-    { refusal: refusal("child_died", "why"), bootstrapDigest: "b1", binaryDigest: "x0", agoMs: 500 },
+Deno.test("the status shows the last failure with its age and its next attempt", () => {
+  const [why, retry] = [refusal("child_died", "why"), { kind: "timer", atMs: 6_500 } as const];
+  const failure = {
+    plan: plan("b1"),
+    refusal: why,
+    stage: "successor",
+    attempts: 1,
+    successors: 1,
+    atMs: 1_500,
+    retry,
+  } as const;
+  assert.deepEqual(deriveStatusWithJsonRoundTrip({ ...makeServingState(), failure }, 2_000).refused, [
+    { refusal: why, bootstrapDigest: "b1", binaryDigest: "x0", agoMs: 500, retryInMs: 4_500 },
   ]);
-  const later = deriveStatusWithJsonRoundTrip(
-    { ...makeServingState(), refused: [{ ...entry, atMs: 1_500 }], requestedLiveAtMs: 1_600 },
-    2_000,
-  );
-  assert.equal(later.refused[0]?.isCurrent, false);
 });
 
 Deno.test("the status shows why a trigger is queued and when it will start", () => {
-  const pending = {
-    sources: ["bootstrap"],
-    requests: [],
-    when: "changed",
-    force: false,
-    sinceMs: 1_000,
-    notBeforeMs: 0,
-  } as const;
-  const waiting = (state: State, reason: QueuedTriggers["waitReason"], untilMs?: number) =>
-    deriveStatusWithJsonRoundTrip({ ...state, pending: { ...pending, waitReason: reason, untilMs } }, 4_000).waiting;
+  const waiting = (state: State, waitReason: WaitReason | undefined, untilMs?: number, why?: Refusal) => {
+    const queued = { sources: ["bootstrap"], sinceMs: 1_000, waitReason, untilMs, refusal: why } as const;
+    return deriveStatusWithJsonRoundTrip({ ...state, queued }, 4_000).waiting;
+  };
   const common = { sources: ["bootstrap"], forMs: 3_000 };
   assert.deepEqual(waiting(makeServingState(), "jitter", 41_000), { ...common, reason: "jitter", startsInMs: 37_000 });
   assert.deepEqual(waiting(makeServingState(), "jitter", 3_999), { ...common, reason: "jitter", startsInMs: 0 });
@@ -99,11 +94,10 @@ Deno.test("the status shows why a trigger is queued and when it will start", () 
   assert.deepEqual(waiting(drains, "predecessor_drains", 47_000), last);
   assert.deepEqual(waiting(makeServingState(), undefined), common);
   const invalidBootstrap = refusal("bootstrap_invalid", "no_such_field");
-  const early = {
-    ...makeServingState(),
-    earlyRefusal: { refusal: invalidBootstrap, bootstrapDigest: "b1", binaryDigest: "x0" },
-  };
-  assert.deepEqual(waiting(early, undefined), { ...common, refusal: invalidBootstrap });
+  assert.deepEqual(waiting(makeServingState(), undefined, undefined, invalidBootstrap), {
+    ...common,
+    refusal: invalidBootstrap,
+  });
 });
 
 Deno.test("the status shows a peer's draining epoch, with a note only while that blocks readiness", () => {
@@ -121,20 +115,6 @@ Deno.test("the status shows a peer's draining epoch, with a note only while that
   assert.deepEqual([takenOver.ready, takenOver.step, takenOver.note], [true, "predecessor_drains", undefined]);
 });
 
-Deno.test("a refusal stays current until a requested epoch is LIVE or the file changes", () => {
-  const invalidBootstrap = refusal("bootstrap_invalid", "no_such_field");
-  const refused = [{ refusal: invalidBootstrap, bootstrapDigest: "b1", binaryDigest: "x0", atMs: 2_000, tries: 0 }];
-  const isRefusalCurrent = (more: Partial<State>) =>
-    deriveStatusWithJsonRoundTrip({ ...makeServingState(), refused, ...more }, 3_000).refused[0]!.isCurrent !== false;
-  const seen = (digest: string) => ({ seen: { bootstrap: { kind: "usable", digest } } }) as const;
-  assert.deepEqual([isRefusalCurrent({}), isRefusalCurrent(seen("b1")), isRefusalCurrent(seen("b0"))], [
-    true,
-    true,
-    false,
-  ]);
-  assert.equal(isRefusalCurrent({ requestedLiveAtMs: 2_500 }), false);
-});
-
 Deno.test("the status does not count refusals before a spawn as handoffs", () => {
   const { handoffs, refusals } = deriveStatusWithJsonRoundTrip(
     { ...makeServingState(), handoffs: 6, refusals: 2 },
@@ -145,8 +125,8 @@ Deno.test("the status does not count refusals before a spawn as handoffs", () =>
 
 Deno.test("the status shows each watched file's digest or error, or that it has not been read yet", () => {
   const watch = { bootstrap: "events", binary: "polling" } as const;
-  const seen = { bootstrap: { kind: "unusable", problem: "it is a directory" } } as const;
-  assert.deepEqual(deriveStatusWithJsonRoundTrip({ ...makeServingState(), watch, seen }, 2_000).watch, [
+  const observed = { bootstrap: { kind: "unusable", problem: "it is a directory", atMs: 0 } } as const;
+  assert.deepEqual(deriveStatusWithJsonRoundTrip({ ...makeServingState(), watch, observed }, 2_000).watch, [
     { subject: "bootstrap", mode: "events", content: "it is a directory" },
     { subject: "binary", mode: "polling", content: "not read yet" },
   ]);

@@ -48,7 +48,6 @@ const coreRefusals: Readonly<Record<RefusalName, true>> = {
   not_terminated: true,
   push_busy: true,
   push_not_now: true,
-  refused_before: true,
   resource_invalid: true,
   resource_rejected: true,
   segment_foreign: true,

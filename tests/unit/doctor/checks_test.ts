@@ -10,7 +10,7 @@ import { checkMemoryFitsTwoEnvoys } from "../../../lib/doctor/memory.ts";
 import { checkReferencedFilesAreReloaded } from "../../../lib/doctor/referenced_files.ts";
 import { checkSharedMemorySegment, checkShmDir } from "../../../lib/doctor/shared_memory.ts";
 import { checkRelayInstalled } from "../../../lib/doctor/relay.ts";
-import { checkDrainAndShutdownTimeouts } from "../../../lib/doctor/lifecycle.ts";
+import { checkBinaryCanBeRestored, checkDrainAndShutdownTimeouts } from "../../../lib/doctor/lifecycle.ts";
 import { checkRejectedXdsUpdates } from "../../../lib/doctor/admin.ts";
 import { checkPidLimitFitsTwoEnvoys, checkWorkerCount } from "../../../lib/doctor/workers.ts";
 import {
@@ -326,4 +326,11 @@ Deno.test("doctor fails if epochd-relay is missing or not executable", async () 
   Deno.chmodSync(program, 0o755);
   assertFinding(checkRelayInstalled(program), "ok", /is installed/);
   assertFinding(checkRelayInstalled(`${program}-not`), "fail", /is missing: no hot restart/);
+});
+
+Deno.test("doctor warns without binary_dir, except in a pod", async () => {
+  await using host = createFakeMachine();
+  assertFinding(checkBinaryCanBeRestored(host.service())[0]!, "warn", /cannot be rolled back to/);
+  assert.deepEqual(checkBinaryCanBeRestored({ ...host.service(), inPod: true }), []);
+  assert.deepEqual(checkBinaryCanBeRestored(host.service({}, { binary_dir: "/binaries" })), []);
 });

@@ -66,6 +66,7 @@ Deno.test("the operator classifies an epochd status as serving, standby or busy,
   const refused = [
     { refusal: { name: "probation_failed", detail: "5xx" }, bootstrapDigest: "x", rolledBackFile: "/envoy.yaml" },
     { refusal: { name: "bootstrap_invalid", detail: "y" }, agoMs: 50, isCurrent: false },
+    { refusal: { name: "control_plane_unreachable", detail: "z" }, bootstrapDigest: "y", agoMs: 50 },
   ];
   const reading = parseServiceStatus({ refused });
   assert.deepEqual("refusals" in reading && reading.refusals, [{

@@ -5,7 +5,6 @@
  */
 
 import assert from "node:assert/strict";
-import { resolveStartupConfig } from "../../../lib/app/rollback_wiring.ts";
 import type { FlagValues } from "../../../lib/config/fields/flags.ts";
 import type { Variables } from "../../../lib/config/fields/flags.ts";
 import { loadRunConfig } from "../../../lib/config/load.ts";
@@ -104,11 +103,10 @@ async function startSupervisor(
   const base: FlagValues = options.file === false
     ? { "envoy-path": envoy, "envoy-config": bootstrap, "state-dir": dir.at("state") }
     : { config: path };
-  const given = await loadRunConfig({ ...base, ...options.flags }, options.environment ?? {});
-  if (given.kind === "refused") assert.fail(given.problems.map(formatProblem).join("\n"));
-  const { loaded, file } = await resolveStartupConfig(given);
+  const loaded = await loadRunConfig({ ...base, ...options.flags }, options.environment ?? {});
+  if (loaded.kind === "refused") assert.fail(loaded.problems.map(formatProblem).join("\n"));
   const runningServices = new FakeServices(Object.keys(loaded.config.services));
-  const epochs = new FakeEpochs();
+  const epochs = new FakeEpochs((name) => runningServices.configs.get(name) ?? loaded.config.services[name]!);
   runningServices.onRequested = (name, source, request) => epochs.begin(name, source, {}, [request]);
   const logged: SupervisorFact[] = [];
   const journal = new JournalFile(dir.at("state"), (problem) => logged.push({ kind: "journal_failed", problem }));
@@ -117,7 +115,6 @@ async function startSupervisor(
   const configuration: Configuration = new Configuration({
     loaded,
     runningServices,
-    file,
     journal,
     onApplied: (change) => revisions.onSettingsChanged(change),
     log: (fact) => void logged.push(fact),
@@ -128,11 +125,11 @@ async function startSupervisor(
   const revisions = new RevisionHistory({
     journal,
     services: epochs,
-    getSettings: () => configuration.running,
+    getSettings: () => configuration.running.written,
     findRequester: (source) => ({ who: source }),
   });
   histories.push(revisions);
-  const rollback = new Rollback({ configuration, history: revisions, control: epochs.control, services: epochs });
+  const rollback = new Rollback({ configuration, history: revisions, services: epochs });
   epochs.control.subscribe(revisions.observe);
   for (const name of Object.keys(loaded.config.services)) epochs.start(name);
   await revisions.list();

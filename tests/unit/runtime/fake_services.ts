@@ -1,7 +1,7 @@
 import type { ServiceConfig } from "../../../lib/settings/service_config.ts";
-import type { TriggerSource } from "../../../lib/core/model/event.ts";
 import type { Refusal } from "../../../lib/core/model/refusal.ts";
 import type { RunningServices } from "../../../lib/runtime/configuration/running_services.ts";
+import type { RequestedChange, RequestOptions, TriggerSource } from "../../../lib/core/model/desired.ts";
 
 /** Fake running services that record the calls of the configuration manager and return results chosen by the test. */
 export class FakeServices implements RunningServices {
@@ -48,10 +48,11 @@ export class FakeServices implements RunningServices {
     this.calls.push(`remove ${name}`);
   }
 
-  trigger(name: string, source: TriggerSource, { force }: { readonly force: boolean }) {
+  request(name: string, change: RequestedChange & RequestOptions) {
+    const [source, force] = ["source" in change ? change.source : "api", change.force ?? false] as const;
     this.calls.push(`trigger ${name} ${source}${force ? " force" : ""}`);
     const request = this.onTrigger(name, source, force);
     if (request !== undefined) this.onRequested(name, source, request);
-    return request === undefined ? undefined : { request };
+    return Promise.resolve(request);
   }
 }

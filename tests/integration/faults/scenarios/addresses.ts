@@ -5,6 +5,7 @@
  */
 
 import assert from "node:assert/strict";
+import { waitForSync } from "../../desired/helpers.ts";
 import type { BootstrapOptions } from "../../../support/envoy/bootstrap.ts";
 import { epochdCommand } from "../../../support/epochd.ts";
 import { freePort } from "../../../support/ports.ts";
@@ -145,24 +146,29 @@ export const scenarios: readonly Scenario[] = [{
     return "the new bootstrap is served after a retry";
   },
 }, {
-  name: "retries for a port in use stop at retry_limit",
+  name: "retries for a port that stays in use start no handoff",
   async run(context) {
     const fixture = await context.startServing({ extraArguments: ["--retry-limit", "1"] });
     const extraListenPorts = [occupyPort(context)];
     const since = fixture.getLogPosition();
     fixture.writeBootstrap({ extraListenPorts });
-    await until("two handoffs have failed", () => fixture.countEvents("handoff_failed", since) === 2);
+    await fixture.waitForEvent("retry_planned", undefined, since);
+    // The backoff doubles from 1 s, so this is more attempts than retry_limit.
+    await until("three attempts have failed", async () => {
+      const { stdout } = await fixture.epochd.command("status", "--json");
+      return JSON.parse(stdout).services.envoy.refused[0]?.retryInMs > 2_000;
+    }, { everyMs: 200 });
+    assert.equal(fixture.countEvents("handoff_failed", since), 1);
     await fixture.assertHealthy(0);
     const again = fixture.getLogPosition();
     fixture.writeBootstrap();
-    await fixture.waitForEvent("content_changed", undefined, again);
+    await waitForSync(fixture.epochd, "synced");
     fixture.writeBootstrap({ extraListenPorts });
     const refused = await fixture.waitForEvent("handoff_failed", undefined, again);
-    // This refusal is not cached as refused_before, because the port may have become free.
     assert.equal(refused.refusal, "address_in_use");
     assert.equal(fixture.countEvents("epoch_spawned", since), 0);
     assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
-    return "2 attempts; no Envoy started";
+    return "checked in the background; no Envoy started";
   },
 }, {
   name: "the serving epoch's own addresses do not count as in use, even without reuse_port",

@@ -223,10 +223,10 @@ export const scenarios: readonly Scenario[] = [...refusals, {
     return "both handoffs refused; epoch 0 kept serving";
   },
 }, {
-  name: "a crashed epoch restarts from its predecessor's /proc/PID/exe if the binary on disk is corrupt",
+  name: "a crashed epoch restarts from the copy in binary_dir if the binary on disk is corrupt",
   crashes: 1,
   async run(context) {
-    const { fixture, path } = await startWithEnvoyCopy(context, []);
+    const { fixture, path } = await startWithEnvoyCopy(context, ["--binary-dir", context.use(tempDir()).at("slots")]);
     const held = await fixture.holdStreamAndHandOver();
     replaceWithText(path, "no program\n");
     const since = await fixture.crashEpoch(1);
@@ -234,6 +234,6 @@ export const scenarios: readonly Scenario[] = [...refusals, {
     assert.match(String(version), /1\.39\.3/);
     await assertStreamCompletes(held);
     await fixture.assertHealthy(1);
-    return "epoch 1 restarted from /proc/PID/exe of epoch 0";
+    return "epoch 1 restarted from the stored copy";
   },
 }];

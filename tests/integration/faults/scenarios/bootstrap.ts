@@ -5,6 +5,7 @@
  */
 
 import assert from "node:assert/strict";
+import { waitForSync } from "../../desired/helpers.ts";
 import type { BootstrapOptions } from "../../../support/envoy/bootstrap.ts";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { freePort } from "../../../support/ports.ts";
@@ -128,7 +129,7 @@ const refusals: readonly Scenario[] = INVALID_BOOTSTRAPS.map(({ description, tex
 }));
 
 export const scenarios: readonly Scenario[] = [...refusals, {
-  name: "a repeated invalid bootstrap is validated once and refused from the cache after that",
+  name: "a repeated invalid bootstrap is validated again each time",
   async run(context) {
     const counted = createInvocationCountingEnvoyWrapper(context, envoyPath());
     const fixture = await context.startServing({ envoyPath: counted.path });
@@ -138,11 +139,11 @@ export const scenarios: readonly Scenario[] = [...refusals, {
       const since = fixture.getLogPosition();
       fixture.writeBootstrapText(bad);
       await fixture.waitForEvent("handoff_failed", undefined, since);
-      const restored = fixture.getLogPosition();
       fixture.writeBootstrapText(good);
-      await fixture.waitForEvent("content_changed", undefined, restored);
+      await waitForSync(fixture.epochd, "synced");
     }
-    assert.equal(counted.countValidations(), 1);
+    const validations = counted.countValidations();
+    assert.ok(validations >= 3, `${validations} validations`);
     fixture.writeBootstrapText(bad);
     const { code, stderr } = await fixture.epochd.command("restart", "--wait");
     assert.equal(code, 1);
@@ -150,11 +151,11 @@ export const scenarios: readonly Scenario[] = [...refusals, {
     const json = await fixture.epochd.command("restart", "--wait", "--json");
     assert.equal(json.code, 1);
     assert.equal(JSON.parse(json.stdout).refusal, "bootstrap_invalid");
-    assert.equal(counted.countValidations(), 1);
+    assert.ok(counted.countValidations() >= validations + 2);
     assert.equal(counted.countStarts(), 1);
     await fixture.assertHealthy(0);
     assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
-    return "one validation for six attempts; `restart --wait` exits with 1 and the reason";
+    return "no Envoy started;  `restart --wait` exits with 1 and the reason";
   },
 }, {
   name: "an empty, deleted or unreadable bootstrap is logged and triggers no handoff",

@@ -29,7 +29,7 @@ async function startAndUpgradeEnvoy(context: ScenarioContext) {
   const directory = context.use(tempDir());
   const path = directory.at("envoy");
   installEnvoy("1.39.3", path);
-  const extraArguments = [...ROLLBACK, "--watch-binary"];
+  const extraArguments = [...ROLLBACK, "--watch-binary", "--binary-dir", directory.at("binaries")];
   const fixture = await context.startServing({ envoyPath: path, directory, extraArguments });
   const held = await fixture.holdStreamAndHandOver(() => installEnvoy("1.40.2", path));
   return { fixture, path, held };
@@ -188,7 +188,7 @@ export const scenarios: readonly Scenario[] = [{
     return `epoch 2 runs 1.39.3; connections queued for ${gap} ms; then epoch 3 runs 1.38.3`;
   },
 }, {
-  name: "after several upgrades, epochd holds open only the current, the previous and the last good binary",
+  name: "after several upgrades, epochd holds no replaced binary open",
   async run(context) {
     const { fixture, path, held: stream } = await startAndUpgradeEnvoy(context);
     await finishDrain(fixture, stream);
@@ -205,7 +205,7 @@ export const scenarios: readonly Scenario[] = [{
         return "";
       }
     }).filter((target) => target.replace(/ \(deleted\)$/, "").startsWith(path));
-    assert.ok(held.length >= 2 && held.length <= 3, held.join(", "));
+    assert.deepEqual(held.filter((target) => target !== path), []);
     await fixture.assertHealthy(4);
     return `${held.length} open descriptors after five binaries`;
   },

@@ -5,6 +5,7 @@
  */
 
 import assert from "node:assert/strict";
+import { waitForSync } from "../../desired/helpers.ts";
 import { unbindableListenerOptions } from "../../../support/envoy/unbindable.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
@@ -22,7 +23,7 @@ async function runFailingHandoff(fixture: ScenarioFixture, generation: string): 
 }
 
 export const scenarios: readonly Scenario[] = [{
-  name: "a bootstrap that fails at startup is retried up to retry_limit, and then refused without starting Envoy",
+  name: "a bootstrap that fails at startup is retried up to retry_limit, and again if the file returns to it",
   async run(context) {
     const fixture = await context.startServing({ extraArguments: ["--retry-limit", "1"] });
     const bad = unbindableListenerOptions();
@@ -34,10 +35,9 @@ export const scenarios: readonly Scenario[] = [{
     assert.match((await fixture.epochd.command("status")).stdout, /refused .* ago: child_died/);
     const again = fixture.getLogPosition();
     fixture.writeBootstrap();
-    await fixture.waitForEvent("content_changed", undefined, again);
+    await waitForSync(fixture.epochd, "synced");
     fixture.writeBootstrap(bad);
-    assert.equal((await fixture.waitForEvent("handoff_failed", undefined, again)).refusal, "refused_before");
-    assert.equal(fixture.countEvents("epoch_spawned", again), 0);
+    assert.equal((await fixture.waitForEvent("handoff_failed", undefined, again)).refusal, "child_died");
     assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     assert.doesNotMatch((await fixture.epochd.command("status")).stdout, /refused .* ago/);
     return "two attempts; epoch 0 unaffected";

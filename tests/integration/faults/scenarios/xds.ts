@@ -32,8 +32,7 @@ export const scenarios: readonly Scenario[] = [{
       assert.match(stderr, /resource_rejected\): epoch 0 rejected the last update of /);
       if (broken === LDS) assert.match(stderr, /lds \(dynamic-\d+: Didn't find a registered implementation.*Ruter'\)/);
     }
-    const { refusal } = (await fixture.fetchStatus()).refused[0] ?? {};
-    assert.equal(refusal, undefined, "the bootstrap itself must not be recorded as refused");
+    assert.deepEqual((await fixture.fetchStatus()).refused.map(({ refusal }) => refusal.name), ["resource_rejected"]);
     const { stdout } = await fixture.epochd.command("status");
     const clusters = ARE_STATS_OFF ? "number of clusters unknown" : "5 clusters";
     assert.match(stdout, new RegExp(`2 listeners, ${clusters}, control plane connected for `));

@@ -203,7 +203,7 @@ export const scenarios: readonly Scenario[] = [
       });
       const failed = fixture.epochd.log.events.slice(since).filter(({ event }) => event === "handoff_failed");
       for (const { refusal } of failed) {
-        assert.ok(["bootstrap_invalid", "unchanged", "refused_before"].includes(`${refusal}`));
+        assert.ok(["bootstrap_invalid", "unchanged"].includes(`${refusal}`));
       }
       await fixture.assertHealthy(fixture.countEvents("handoff_live"));
       assert.equal(fixture.traffic.snapshot().generations.at(-1), "write-19");

@@ -19,9 +19,9 @@ function makeLaunchPlanForScript(dir: TempDir, text: string, digest = "d"): Plan
   const binaryPath = writeExecutableScript(dir.at("envoy"), `#!/bin/sh\necho "$@" >> ${dir.at("runs")}\n${text}\n`);
   const admin = { kind: "tcp", host: "127.0.0.1", port: 1 } as const;
   return {
-    key: "k",
-    bootstrapDigest: "b",
-    binaryDigest: digest,
+    flags: "",
+    bootstrap: "b",
+    binary: digest,
     bootstrapPath: dir.write("b.yaml", "{}"),
     binaryPath,
     admin,
@@ -53,7 +53,7 @@ Deno.test("--hot-restart-version runs once per binary, even for concurrent calls
   );
   deepStrictEqual(await checks.readHotRestartVersion(plan, neverAborted), printed);
   strictEqual(Deno.readTextFileSync(dir.at("runs")), "--hot-restart-version\n");
-  await checks.readHotRestartVersion({ ...plan, binaryDigest: "other" }, neverAborted);
+  await checks.readHotRestartVersion({ ...plan, binary: "other" }, neverAborted);
   strictEqual(countFakeEnvoyRuns(dir), 2);
 });
 
@@ -102,19 +102,33 @@ Deno.test("the hot restart version check waits while the binary is still open fo
   deepStrictEqual(await pending, { kind: "printed", version: "--hot-restart-version" });
 });
 
-Deno.test("validation results are cached by bootstrap, flags, binary and referenced files", async () => {
+Deno.test("a failed check is not cached, because its cause may be outside the files", async () => {
   await using dir = tempDir();
-  const plan = makeLaunchPlanForScript(dir, "echo \"error initializing configuration 'x': no such field\" >&2; exit 1");
-  const checks = new EnvoyChecks();
-  const refusal = { name: "bootstrap_invalid", detail: "no such field" };
+  const plan = makeLaunchPlanForScript(
+    dir,
+    `[ -e ${dir.at("logs")} ] && echo 11.104 && exit\necho "error initializing configuration 'x': no logs" >&2; exit 1`,
+  );
+  const checks = new EnvoyChecks(LONG_TIMEOUT);
+  const refusal = { name: "bootstrap_invalid", detail: "no logs" };
   deepStrictEqual(await checks.validate(plan, flags, "", neverAborted), { refusal, cached: false });
-  deepStrictEqual(await checks.validate(plan, flags, "", neverAborted), { refusal, cached: true });
+  strictEqual((await checks.readHotRestartVersion(plan, neverAborted)).kind, "refused");
+  Deno.mkdirSync(dir.at("logs"));
+  deepStrictEqual(await checks.validate(plan, flags, "", neverAborted), { refusal: undefined, cached: false });
+  strictEqual((await checks.readHotRestartVersion(plan, neverAborted)).kind, "printed");
+});
+
+Deno.test("a passed validation is cached by bootstrap, flags, binary and referenced files", async () => {
+  await using dir = tempDir();
+  const plan = makeLaunchPlanForScript(dir, "exit 0");
+  const checks = new EnvoyChecks();
+  deepStrictEqual(await checks.validate(plan, flags, "", neverAborted), { refusal: undefined, cached: false });
+  deepStrictEqual(await checks.validate(plan, flags, "", neverAborted), { refusal: undefined, cached: true });
   strictEqual(countFakeEnvoyRuns(dir), 1);
   match(Deno.readTextFileSync(dir.at("runs")), /^--mode validate -c \S+\/b\.yaml --base-id 7 /);
   for (
     const [other, otherFlags, files] of [
-      [{ ...plan, bootstrapDigest: "c" }, flags, ""],
-      [{ ...plan, binaryDigest: "e" }, flags, ""],
+      [{ ...plan, bootstrap: "c" }, flags, ""],
+      [{ ...plan, binary: "e" }, flags, ""],
       [plan, { ...flags, userArgs: ["--allow-unknown-fields"] }, ""],
       [plan, flags, "/etc/key.pem 1-2-3"],
     ] as const
@@ -133,7 +147,7 @@ Deno.test("at most 16 validations run concurrently", async () => {
   const checks = new EnvoyChecks();
   const pending = Array.from(
     { length: 100 },
-    (_, i) => checks.validate({ ...plan, bootstrapDigest: `${i}` }, flags, "", neverAborted),
+    (_, i) => checks.validate({ ...plan, bootstrap: `${i}` }, flags, "", neverAborted),
   );
   strictEqual((await Promise.all(pending)).filter(({ refusal }) => refusal === undefined).length, 100);
   const concurrency = Deno.readTextFileSync(dir.at("seen")).trim().split("\n").map(Number);

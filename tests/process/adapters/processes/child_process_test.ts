@@ -1,4 +1,4 @@
-import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import type { EpochFlags } from "../../../../lib/adapters/bootstrap/argv.ts";
 import {
   checkBinaryHeader,
@@ -10,9 +10,8 @@ import type { ChildProcess, SpawnRequest } from "../../../../lib/runtime/service
 import { NO_RELAYS } from "../../../support/envoy/no_relays.ts";
 import { writeExecutableScript } from "../../../support/system/program.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
-import { until, within } from "../../../support/until.ts";
+import { within } from "../../../support/until.ts";
 import { signalName } from "../../../../lib/adapters/system/signals.ts";
-import { launchPlanFromName } from "../../../transcripts/script.ts";
 
 const flags: EpochFlags = {
   baseId: 7,
@@ -22,11 +21,13 @@ const flags: EpochFlags = {
   userArgs: ["-l", "debug"],
 };
 
+const findBinary = ({ binaryPath }: Plan) => binaryPath;
+
 function makeEnvoyLaunchPlan(binaryPath: string): Plan {
   return {
-    key: "k",
-    bootstrapDigest: "b",
-    binaryDigest: "d",
+    flags: "",
+    bootstrap: "b",
+    binary: "d",
     bootstrapPath: "/state/b.yaml",
     binaryPath,
     admin: { kind: "tcp", host: "127.0.0.1", port: 1 },
@@ -37,15 +38,15 @@ function writeEnvoyScript(dir: TempDir, text: string): string {
   return writeExecutableScript(dir.at("envoy"), `#!/bin/sh\n${text}\n`);
 }
 
-function spawnOrThrow(request: SpawnRequest, isBinaryUnchanged = true): ChildProcess {
-  const spawned = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, hasDigest: () => isBinaryUnchanged })
+function spawnOrThrow(request: SpawnRequest): ChildProcess {
+  const spawned = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, findBinary })
     .spawn(request);
   if (spawned.kind === "failed") throw new Error(spawned.refusal.detail);
   return spawned.process;
 }
 
 function expectSpawnRefusal(binaryPath: string) {
-  const spawned = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, hasDigest: () => true }).spawn({
+  const spawned = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, findBinary }).spawn({
     epoch: 0,
     plan: makeEnvoyLaunchPlan(binaryPath),
   });
@@ -72,7 +73,7 @@ Deno.test("Envoy is spawned with its arguments, RESTART_EPOCH, the inherited env
 
 Deno.test("a new Envoy has the highest OOM score until it serves", async () => {
   await using dir = tempDir();
-  const processes = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, hasDigest: () => true });
+  const processes = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, findBinary });
   const spawned = processes.spawn({ epoch: 0, plan: makeEnvoyLaunchPlan(writeEnvoyScript(dir, "exec sleep 600")) });
   if (spawned.kind === "failed") throw new Error(spawned.refusal.detail);
   const readOomScoreAdj = (pid: number | "self") => Number(Deno.readTextFileSync(`/proc/${pid}/oom_score_adj`));
@@ -159,56 +160,8 @@ Deno.test("the executable header check accepts the running Deno binary", () => {
   strictEqual(checkBinaryHeader(Deno.execPath()), undefined);
 });
 
-Deno.test("Envoy is spawned from /proc/PID/exe if its file was replaced or removed", async () => {
-  await using dir = tempDir();
-  const path = dir.at("envoy");
-  const sleep = await Deno.realPath("/bin/sleep");
-  // Copy in a subprocess, so that this process never has the executable open for writing (ETXTBSY).
-  new Deno.Command("cp", { args: [sleep, path] }).outputSync();
-  const running = new Deno.Command(path, { args: ["600"], stdin: "null" }).spawn();
-  try {
-    await until("sleep is running", () => Deno.readLinkSync(`/proc/${running.pid}/exe`) === path);
-    Deno.removeSync(path);
-    const request = { epoch: 1, plan: makeEnvoyLaunchPlan(path), sameBinaryAsPid: running.pid };
-    const again = spawnOrThrow(request, false);
-    // The spawned binary is still sleep, which exits 1 because it rejects Envoy's flags.
-    deepStrictEqual(await within("the child to exit", again.exit), { code: 1, why: "see Envoy's log" });
-    const gone = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, hasDigest: () => true }).spawn(request);
-    strictEqual(gone.kind === "failed" && gone.refusal.name, "binary_missing");
-  } finally {
-    running.kill("SIGKILL");
-    await running.status;
-  }
-  const dead = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, hasDigest: () => false })
-    .spawn({ epoch: 1, plan: makeEnvoyLaunchPlan(path), sameBinaryAsPid: running.pid });
-  strictEqual(dead.kind, "failed");
-  if (dead.kind === "failed") {
-    match(dead.refusal.detail, /^cannot run \/proc\/\d+\/exe: the process that was running this binary has exited$/);
-  }
-});
-
-Deno.test("only the serving, the previous and the requested binaries stay open", async () => {
-  await using dir = tempDir();
-  const processes = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, hasDigest: () => true });
-  const serve = (digest: string, ...others: string[]) => {
-    processes.keepBinary({ digest, path: dir.write(digest + others.length, digest), pid: Deno.pid }, [
-      digest,
-      ...others,
-    ]);
-    return ["a", "b", "c", "d"].filter((one) => processes.findKeptBinary(one) !== undefined).join("");
-  };
-  deepStrictEqual([serve("a"), serve("b", "a"), serve("b"), serve("c", "b"), serve("d", "b"), serve("d")], [
-    "a",
-    "ab",
-    "ab",
-    "bc",
-    "bcd",
-    "cd",
-  ]);
-});
-
 Deno.test("a binary that has been replaced and was not kept is refused, and the new file is not run", () => {
-  const processes = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, hasDigest: () => false });
-  const spawned = processes.spawn({ epoch: 1, plan: { ...launchPlanFromName("b0"), binaryPath: "/bin/true" } });
+  const processes = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, findBinary: () => undefined });
+  const spawned = processes.spawn({ epoch: 1, plan: makeEnvoyLaunchPlan("/bin/true") });
   strictEqual(spawned.kind === "failed" && spawned.refusal.name, "binary_missing");
 });

@@ -1,68 +1,45 @@
 /**
- * Tests how the binary store names and prunes Envoy binaries, and sets its `current` and `previous` symlinks.
- * Permission checks and interrupted switches are tested in separate files in this folder.
+ * Tests how the binary store names, repairs and prunes Envoy binaries.
  *
  * @module
  */
-import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { FileBinaryStore } from "../../../../lib/adapters/binary_store/binary_store.ts";
 import type { Upload } from "../../../../lib/runtime/binaries/binaries.ts";
 import { createSigner } from "../../../support/minisign.ts";
 import { tempDir } from "../../../support/tempdir.ts";
-import { encodeUtf8, listStoreEntries, makeUpload, prepareStore, sha256, storeBinary } from "./store_fixture.ts";
+import {
+  encodeUtf8,
+  listStoreEntries,
+  makeUpload,
+  openStore,
+  prepareStore,
+  sha256,
+  storeBinary,
+} from "./store_fixture.ts";
 
-Deno.test("an uploaded binary is stored under its digest and is used once `current` links to it", async () => {
+Deno.test("an uploaded binary is stored under its digest", async () => {
   await using directory = tempDir();
   const store = await prepareStore(directory);
-  deepStrictEqual(await store.resolveExecutable(), { kind: "found", path: "/usr/bin/envoy" });
   const digest = await storeBinary(store, "one");
   strictEqual(digest, sha256(encodeUtf8("one")));
   const path = directory.at(`slots/envoy/${digest}/envoy`);
   strictEqual(Deno.readTextFileSync(path), "one");
   strictEqual(Deno.statSync(path).mode! & 0o7777, 0o755);
   strictEqual(Deno.statSync(directory.at(`slots/envoy/${digest}`)).mode! & 0o7777, 0o755);
-  await store.switchTo(digest);
-  deepStrictEqual(await store.resolveExecutable(), { kind: "found", path });
-  deepStrictEqual(listStoreEntries(directory), [digest, "current", "pending.json"].sort());
-  await store.commitSwitch();
-  deepStrictEqual(listStoreEntries(directory), [digest, "current"].sort());
+  deepStrictEqual([store.getBinaryPath(digest), listStoreEntries(directory)], [path, [digest]]);
 });
 
-Deno.test("a binary switch moves `current` to `previous`, and a rollback restores both links", async () => {
+Deno.test("a start removes what an interrupted upload has left, but not while another supervisor is writing", async () => {
   await using directory = tempDir();
   const store = await prepareStore(directory);
-  const [one, two] = [await storeBinary(store, "one"), await storeBinary(store, "two")];
-  await store.switchTo(one);
-  deepStrictEqual(await store.readSymlinkTargets(), { current: one });
-  await store.commitSwitch();
-  const pending = await store.switchTo(two);
-  deepStrictEqual(await store.readSymlinkTargets(), { current: two, previous: one });
-  ok("before" in pending);
-  strictEqual(await store.revertSwitch(pending), true);
-  deepStrictEqual(await store.readSymlinkTargets(), { current: one });
-  const installed = await store.switchTo(undefined);
-  deepStrictEqual(await store.readSymlinkTargets(), { previous: one });
-  ok("before" in installed);
-  await store.revertSwitch(installed);
-  deepStrictEqual(await store.readSymlinkTargets(), { current: one });
-});
-
-Deno.test("a rollback leaves `current` alone if another tool has changed it", async () => {
-  await using directory = tempDir();
-  const store = await prepareStore(directory);
-  const [one, two, three] = [
-    await storeBinary(store, "one"),
-    await storeBinary(store, "two"),
-    await storeBinary(store, "three"),
-  ];
-  await store.switchTo(one);
-  await store.commitSwitch();
-  const pending = await store.switchTo(two);
-  Deno.removeSync(directory.at("slots/envoy/current"));
-  Deno.symlinkSync(three, directory.at("slots/envoy/current"));
-  ok("before" in pending);
-  strictEqual(await store.revertSwitch(pending), false);
-  strictEqual((await store.readSymlinkTargets()).current, three);
+  await store.whileWriting(async () => {
+    await store.receive(makeUpload(encodeUtf8("one")));
+    await prepareStore(directory);
+    strictEqual(listStoreEntries(directory).length, 1);
+  });
+  const result = await openStore(directory).createAndRepairDirectory();
+  deepStrictEqual(["repairs" in result && result.repairs.length, listStoreEntries(directory)], [1, []]);
 });
 
 Deno.test("an upload that is invalid, too large or interrupted leaves no files in the binary store", async () => {
@@ -98,24 +75,17 @@ Deno.test("an upload that is invalid, too large or interrupted leaves no files i
   strictEqual(good.kind, "received");
 });
 
-Deno.test("pruning the binary store keeps the current, previous and running binaries and the three newest", async () => {
+Deno.test("pruning keeps the binaries in use and the three most recently used", async () => {
   await using directory = tempDir();
   const store = await prepareStore(directory);
   const digests: string[] = [];
   for (let at = 0; at < 8; at++) {
-    const digest = await storeBinary(store, `binary ${at}`);
-    Deno.utimeSync(directory.at(`slots/envoy/${digest}/envoy`), at + 1, at + 1);
-    digests.push(digest);
+    digests.push(await storeBinary(store, `binary ${at}`));
+    Deno.utimeSync(directory.at(`slots/envoy/${digests[at]}`), at + 1, at + 1);
   }
-  for (const digest of [digests[0]!, digests[1]!]) {
-    await store.switchTo(digest);
-    await store.commitSwitch();
-  }
-  await store.prune([store.getBinaryPath(digests[3])]);
-  const listed = await store.list(store.getBinaryPath(digests[3]));
-  deepStrictEqual(listed.map(({ digest }) => digests.indexOf(digest)), [7, 6, 5, 3, 1, 0]);
-  deepStrictEqual(listed.filter(({ running }) => running).map(({ digest }) => digest), [digests[3]]);
-  deepStrictEqual(listStoreEntries(directory).length, 6 + 2);
+  await store.markAsUsed(digests[0]!);
+  await store.prune([digests[3]!]);
+  deepStrictEqual(listStoreEntries(directory).map((digest) => digests.indexOf(digest)).sort(), [0, 3, 6, 7]);
 });
 
 Deno.test("identical content is stored once, and a corrupt copy is replaced", async () => {

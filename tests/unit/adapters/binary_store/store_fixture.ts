@@ -25,7 +25,6 @@ export function openStore(directory: TempDir, more: Partial<BinaryStoreSettings>
   return new FileBinaryStore(directory.at("slots"), () => ({
     publicKeys: [],
     maxBytes: 1000,
-    installed: "/usr/bin/envoy",
     ...more,
   }));
 }

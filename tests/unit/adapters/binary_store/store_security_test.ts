@@ -15,8 +15,7 @@ Deno.test("with a public key, a stored binary is rejected if its signature is mi
   const mine = createSigner();
   const store = await prepareStore(directory, { publicKeys: [mine.publicKey] });
   const good = await storeBinary(store, "good", { signature: mine.sign(encodeUtf8("good")) });
-  await store.switchTo(good);
-  strictEqual((await store.resolveExecutable()).kind, "found");
+  strictEqual(await store.verify(good), undefined);
   const signature = directory.at(`slots/envoy/${good}/envoy.minisig`);
   const text = Deno.readTextFileSync(signature);
   Deno.removeSync(signature);
@@ -48,15 +47,8 @@ Deno.test("an oversized signature is refused and nothing is stored", async () =>
 Deno.test("a symlink that points outside the binary store is rejected", async () => {
   await using directory = tempDir();
   const store = await prepareStore(directory);
-  const current = directory.at("slots/envoy/current");
   Deno.mkdirSync(directory.at("evil"));
   Deno.writeTextFileSync(directory.at("evil/envoy"), "evil", { mode: 0o755 });
-  for (const target of ["../../evil", directory.at("evil"), "..", `${"a".repeat(63)}`, `${"A".repeat(64)}`]) {
-    Deno.symlinkSync(target, current);
-    const found = await store.resolveExecutable();
-    strictEqual(found.kind === "refused" ? found.refusal.name : found.path, "stored_binary_unsafe", target);
-    Deno.removeSync(current);
-  }
   const digest = "a".repeat(64);
   Deno.symlinkSync(directory.at("evil"), directory.at(`slots/envoy/${digest}`));
   strictEqual((await store.verify(digest))?.name, "stored_binary_unsafe");
@@ -131,16 +123,14 @@ Deno.test("a world-writable volume is trusted as the parent of the binary store 
   );
 });
 
-Deno.test("a read-only binary store provides its current binary but is not repaired or switched", async () => {
+Deno.test("a read-only binary store provides its binaries", async () => {
   await using directory = tempDir();
   const store = await prepareStore(directory);
   const digest = await storeBinary(store, "one");
-  await store.switchTo(digest);
   // Root ignores file permissions, so simulate a read-only store with a lock file that cannot be opened.
   Deno.removeSync(directory.at("slots/envoy/.lock"));
   Deno.mkdirSync(directory.at("slots/envoy/.lock"));
   const later = openStore(directory);
   deepStrictEqual(await later.createAndRepairDirectory(), { repairs: [] });
-  strictEqual((await later.resolveExecutable()).kind, "found");
-  ok((await later.lock())?.startsWith("cannot open "));
+  strictEqual(await later.verify(digest), undefined);
 });

@@ -75,11 +75,11 @@ Deno.test("only changes to referenced files that Envoy would not reload itself a
   const changed: string[] = [];
   let watching: readonly string[] = [];
   const watch = new NamedFilesWatch({
-    bootstrapPath: dir.write("envoy.yaml", makeBootstrapYaml(dir)),
     pollMs: 500,
     onWatchListChange: (paths) => watching = paths,
     onFileChange: (path) => changed.push(path.slice(dir.path.length + 1)),
   });
+  watch.follow([makeBootstrapYaml(dir)]);
   try {
     await until("the files are watched", () => watching.length === 6);
     const expectChanges = async (...names: string[]) => {

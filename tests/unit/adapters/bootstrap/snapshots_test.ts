@@ -11,7 +11,7 @@ async function saveBootstrapSnapshot(
   text: string,
   original = "/etc/envoy/envoy.yaml",
 ): Promise<string> {
-  const taken = await snapshots.save(sha256(text), original, encodeUtf8(text));
+  const taken = await snapshots.save({ digest: sha256(text), path: original, bytes: encodeUtf8(text) });
   if (taken.kind === "failed") throw new Error(taken.problem);
   return taken.path;
 }
@@ -63,12 +63,12 @@ Deno.test("pruning keeps the snapshots that may be needed again and those being 
   await using dir = tempDir();
   const snapshots = new Snapshots(dir.path);
   await snapshots.prune([]);
-  for (const text of ["a", "b", "c", "d", "e"]) await saveBootstrapSnapshot(snapshots, text);
+  for (const text of "abcdef") await saveBootstrapSnapshot(snapshots, text);
   dir.write("bootstrap/x.yaml.1.tmp", "half");
   dir.write("bootstrap/y.yaml.1.tmp", "left by a crash");
   Deno.utimeSync(dir.at("bootstrap/y.yaml.1.tmp"), 1000, 1000);
   await snapshots.prune([sha256("b"), sha256("unknown")]);
-  const kept = [..."bde"].map((text) => `${sha256(text)}.yaml`);
+  const kept = [..."bdef"].map((text) => `${sha256(text)}.yaml`);
   deepStrictEqual(listSnapshots(dir), [...kept, "x.yaml.1.tmp"].sort());
 });
 
@@ -77,8 +77,7 @@ Deno.test("a snapshot taken during pruning is not removed", async () => {
   const snapshots = new Snapshots(dir.path);
   for (let round = 0; round < 50; round++) {
     const back = await saveBootstrapSnapshot(snapshots, "back");
-    await saveBootstrapSnapshot(snapshots, "x");
-    await saveBootstrapSnapshot(snapshots, "y");
+    for (const text of "xyz") await saveBootstrapSnapshot(snapshots, text);
     // The snapshot "back" is not in the list to keep, and is taken again while the pruning runs.
     const [, path] = await Promise.all([snapshots.prune([]), saveBootstrapSnapshot(snapshots, "back")]);
     strictEqual(path, back);
@@ -89,7 +88,7 @@ Deno.test("a snapshot taken during pruning is not removed", async () => {
 Deno.test("a snapshot that cannot be written returns the reason", async () => {
   await using dir = tempDir();
   dir.write("bootstrap", "a file in the way");
-  const taken = await new Snapshots(dir.path).save(sha256("a"), "a.yaml", encodeUtf8("a"));
+  const taken = await new Snapshots(dir.path).save({ digest: sha256("a"), path: "a.yaml", bytes: encodeUtf8("a") });
   strictEqual(taken.kind, "failed");
   if (taken.kind === "failed") {
     match(taken.problem, /^write the bootstrap snapshot .*\.yaml: (file exists|not a directory)$/);

@@ -141,7 +141,7 @@ Deno.test("a missing, empty, truncated or non-executable binary is reported with
     match(await describeProblem(cut), /^not_executable: is truncated: 100000 of at least \d+ bytes$/);
   }));
 
-Deno.test("the binary digest cache holds at most one file open", () =>
+Deno.test("the binary digest cache holds only the first file open, until it inspects another", () =>
   withDigestCache(async (digests, dir) => {
     const countOpenFiles = () =>
       [...Deno.readDirSync("/proc/self/fd")].filter(({ name }) => {
@@ -151,10 +151,10 @@ Deno.test("the binary digest cache holds at most one file open", () =>
           return false;
         }
       }).length;
-    for (let i = 1; i <= 5; i++) await getDigest(digests, writeBinary(dir, `envoy${i}`, `#!${"x".repeat(i)}`));
-    strictEqual(countOpenFiles(), 1);
-    digests.close();
-    strictEqual(countOpenFiles(), 0);
+    for (let i = 1; i <= 5; i++) {
+      await getDigest(digests, writeBinary(dir, `envoy${i}`, `#!${"x".repeat(i)}`));
+      strictEqual(countOpenFiles(), i === 1 ? 1 : 0);
+    }
   }));
 
 Deno.test("a file's fingerprint depends on its size and its first and last bytes", async () => {

@@ -3,7 +3,7 @@ import { sha256 } from "../../../../lib/base/content.ts";
 import { BinaryDigests } from "../../../../lib/adapters/files/binary_digests.ts";
 import { ContentWatch, type ContentWatchOptions } from "../../../../lib/adapters/files/file_watch.ts";
 import { watchDirectories } from "../../../../lib/adapters/system/inotify.ts";
-import type { Content } from "../../../../lib/core/model/event.ts";
+import type { Content } from "../../../../lib/core/model/inputs.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 
@@ -257,6 +257,8 @@ Deno.test("a watched binary is reported once writes have stopped, and only if it
     Deno.chmodSync(path, 0o755);
     using watched = new WatchRecorder(path, { binaries, settleMs: 150 });
     await until("the initial binary is reported", () => watched.reports.length === 1);
+    // Until it is hashed, a write in place looks like a touch.
+    await binaries.hashPendingBinaries();
     // Copy the binary in chunks, with pauses much shorter than the settle time.
     const file = Deno.openSync(path, { write: true, truncate: true });
     for (let i = 0; i < 10; i++) {

@@ -56,14 +56,14 @@ Deno.test("a flood of refusals is bounded, and displaces no other entry", async 
 
 Deno.test("an unreadable journal is reported once, and stays in the history as a gap", async () => {
   await using dir = tempDir();
-  const badBinary = `{"entries":[],"lastGood":{"rolledBack":{},"starts":0,"binaries":{"a":{"starts":0}}}}`;
+  const badBinary = `{"entries":[],"plans":{"slots":{"a":{"binary":{"override":{"kind":"push"}}}}}}`;
   for (const text of ["", "{", "null", "{}", `{"entries":[{"id":1,"kind":"revision"}]}`, badBinary]) {
-    dir.write("journal.json", text);
+    dir.write("journal.v2.json", text);
     const problems: string[] = [];
     const store = new JournalFile(dir.path, (problem) => problems.push(problem));
-    assert.equal((await store.read()).lastGood, undefined);
+    assert.equal((await store.read()).plans, undefined);
     await recordHandoff(store, began);
-    assert.deepEqual(problems, [`read ${dir.at("journal.json")}: it is corrupt`], text);
+    assert.deepEqual(problems, [`read ${dir.at("journal.v2.json")}: it is corrupt`], text);
     const rows = listHistory(await new JournalFile(dir.path).read(), "handoff");
     assert.deepEqual(rows.map(({ kind }) => kind), ["handoff", "unknown"]);
   }
@@ -75,7 +75,7 @@ Deno.test("a journal that cannot be written stays in memory until it can", async
   const store = new JournalFile(dir.at("later"), (problem) => problems.push(problem));
   await recordHandoff(store, began);
   await store.update((journal) => putEntries(journal, refused));
-  assert.match(problems.join("\n"), /^write .*journal\.json: no such file[^\n]*$/);
+  assert.match(problems.join("\n"), /^write .*journal\.v2\.json: no such file[^\n]*$/);
   Deno.mkdirSync(dir.at("later"));
   await store.update((journal) => journal);
   assert.equal((await new JournalFile(dir.at("later")).read()).entries.length, 2);

@@ -155,11 +155,15 @@ Deno.test("POST reload restarts every service, and GET history lists patches, ro
   const reloaded = await sendRequest(api.path, "POST", "/v1/config/reload");
   assert.equal(reloaded.status, 202);
   assert.deepEqual(control.triggers.map(({ service }) => service), ["edge", "core"]);
-  await patchEdgeService(api, { watchdog: "5s" });
-  const back = await sendRequest(api.path, "POST", "/v1/rollback");
-  assert.deepEqual([back.status, parseJsonBody(back).verdict], [200, "dynamic"]);
-  const to = await sendRequest(api.path, "POST", "/v1/rollback?to=2");
-  assert.equal(to.status, 200);
+  const { epochs } = api.configFixture;
+  epochs.finish();
+  await patchEdgeService(api, { drain_time: "20s" });
+  epochs.finish();
+  for (const query of ["", "?to=2"]) {
+    const back = await sendRequest(api.path, "POST", `/v1/rollback${query}`);
+    assert.deepEqual([back.status, parseJsonBody(back).verdict], [202, "hot_restart"]);
+    epochs.finish();
+  }
   const entries = parseJsonBody(await sendRequest(api.path, "GET", "/v1/history")).entries as Record<string, unknown>[];
   assert.deepEqual(entries.map(({ id, source, state }) => [id, source, state]), [
     [4, "rollback", "running"],

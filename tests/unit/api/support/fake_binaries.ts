@@ -31,6 +31,9 @@ export class FakeBinaries implements Binaries {
 
   list(service: string): Promise<ListResult | undefined> {
     if (service !== "envoy") return Promise.resolve(undefined);
-    return Promise.resolve({ kind: "listed", list: { installed: "/envoy", directory: "/slots", binaries: [] } });
+    return Promise.resolve({
+      kind: "listed",
+      list: { installed: "/envoy", isOverridden: false, directory: "/slots", binaries: [] },
+    });
   }
 }

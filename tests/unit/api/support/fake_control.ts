@@ -1,9 +1,9 @@
 import type { Fact } from "../../../../lib/core/model/fact.ts";
 import type { ServiceStatus } from "../../../../lib/core/status/status.ts";
 import { refusal } from "../../../../lib/core/model/refusal.ts";
-import type { TriggerSource } from "../../../../lib/core/model/event.ts";
 import { FactBuffer, type Observer, type RecordedFact } from "../../../../lib/observe/record.ts";
 import type { Control, RestartOptions, SupervisorStatus } from "../../../../lib/runtime/control.ts";
+import type { TriggerSource } from "../../../../lib/core/model/desired.ts";
 
 export const servingStatus: ServiceStatus = {
   phase: "serving",
@@ -19,7 +19,7 @@ export const servingStatus: ServiceStatus = {
 export interface RecordedTrigger {
   readonly service: string;
   readonly source: TriggerSource;
-  readonly force: boolean;
+  readonly force?: boolean;
   readonly cold?: boolean;
   readonly request: string;
 }
@@ -51,6 +51,10 @@ export class FakeControl implements Control {
 
   status(): SupervisorStatus {
     return { version: "0.1.0", pid: 4711, startedAtMs: 1_000, stopping: false, services: this.services };
+  }
+
+  restart(service: string, options: RestartOptions) {
+    return this.trigger(service, "api", options);
   }
 
   trigger(service: string, source: TriggerSource, options: RestartOptions) {

@@ -38,7 +38,19 @@ export async function startTestApi(
   const telemetry = new FakeTelemetry();
   const log = { supervisor: (fact: SupervisorFact) => void logged.push(fact) };
   const binaries = new FakeBinaries();
-  const api = await startApi({ path, control, configuration, telemetry, binaries, revisions, rollback, limits, log });
+  const flushJournal = async () => void await revisions.list();
+  const api = await startApi({
+    path,
+    control,
+    configuration,
+    telemetry,
+    binaries,
+    revisions,
+    rollback,
+    flushJournal,
+    limits,
+    log,
+  });
   if (logged.some(({ kind }) => kind === "api_failed")) {
     throw new Error(`the API server did not start: ${JSON.stringify(logged)}`);
   }

@@ -5,12 +5,13 @@
  * @module
  */
 
-import type { Trigger } from "../model/event.ts";
 import type { Owner } from "../model/peer_observation.ts";
 import type { PodSlot } from "../model/pod_slot.ts";
-import type { DesiredSlot, TakeoverRequest } from "../model/peer_phases.ts";
-import { refusal } from "../model/refusal.ts";
+import type { DesiredSlot } from "../model/peer_phases.ts";
+import { type Refusal, refusal } from "../model/refusal.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
+import { reportDropped } from "../desired/queue.ts";
+import type { TakeoverRequest } from "../model/desired.ts";
 
 /** Records which container the watched slot file asks to serve, or undefined if it names none. */
 export function onSlotFileChanged(b: StepBuilder, named: PodSlot | undefined): void {
@@ -26,18 +27,17 @@ export function onSlotFileChanged(b: StepBuilder, named: PodSlot | undefined): v
  * Queues an API request that this container take over from the pod's other one, or refuses it. It stays queued while
  * this container is still handing over.
  */
-export function queueTakeover(b: StepBuilder, trigger: Trigger): void {
-  const { source, requests, force, cold } = trigger;
+export function queueTakeover(b: StepBuilder, request: TakeoverRequest): void {
+  const { requests, force, cold } = request;
   const { phase, desiredSlot } = b.state;
   const { slot } = b.settings;
-  const drop = (why: ReturnType<typeof refusal>) =>
-    b.report({ kind: "trigger_dropped", source, requests, refusal: why });
+  const drop = (why: Refusal) => reportDropped(b, "api", requests, why);
   if (slot === undefined) {
     return drop(refusal("no_other_slot", "this epochd is not a slot of a pod: expected `epochd run --slot a|b`"));
   }
   if (phase.kind === "serving") {
     // The other container may have taken over since the last poll.
-    const unanswered = [...desiredSlot.unanswered ?? [], { trigger, atMs: b.nowMs }];
+    const unanswered = [...desiredSlot.unanswered ?? [], { request, atMs: b.nowMs }];
     b.set({ desiredSlot: { ...desiredSlot, unanswered } });
     return b.setTimer("observe_peers", 0);
   }
@@ -49,13 +49,13 @@ export function queueTakeover(b: StepBuilder, trigger: Trigger): void {
     !isStoppingForTakeover && phase.kind !== "standing_by" && phase.kind !== "handing_over" &&
     phase.kind !== "superseded"
   ) {
-    return refuseAsAlreadyServing(b, trigger);
+    return refuseAsAlreadyServing(b, request);
   }
   const before = desiredSlot.requested;
-  b.report({ kind: "trigger_accepted", source, requests });
+  b.report({ kind: "trigger_accepted", source: "api", requests });
   const requested: TakeoverRequest = {
     requests: [...before?.requests ?? [], ...requests],
-    force: force || before?.force === true,
+    force: force || before?.force,
     cold: cold || before?.cold,
   };
   b.set({ desiredSlot: { ...desiredSlot, requested } });
@@ -63,25 +63,25 @@ export function queueTakeover(b: StepBuilder, trigger: Trigger): void {
 
 /** Refuses the takeover requests from before a poll that found this container still serving. */
 export function refuseTakeoversBefore(b: StepBuilder, polledAtMs: number): void {
-  for (const trigger of takeUnansweredTakeovers(b, polledAtMs)) refuseAsAlreadyServing(b, trigger);
+  for (const request of takeUnansweredTakeovers(b, polledAtMs)) refuseAsAlreadyServing(b, request);
 }
 
 /** Handles the takeover requests that were waiting for a poll, if this container has left the `serving` phase. */
 export function requeueUnansweredTakeovers(b: StepBuilder): void {
   if (b.state.phase.kind === "serving") return;
-  for (const trigger of takeUnansweredTakeovers(b, Infinity)) queueTakeover(b, trigger);
+  for (const request of takeUnansweredTakeovers(b, Infinity)) queueTakeover(b, request);
 }
 
-function takeUnansweredTakeovers(b: StepBuilder, untilMs: number): readonly Trigger[] {
+function takeUnansweredTakeovers(b: StepBuilder, untilMs: number): readonly TakeoverRequest[] {
   const { desiredSlot, desiredSlot: { unanswered = [] } } = b.state;
   const due = unanswered.filter(({ atMs }) => atMs <= untilMs);
   if (due.length > 0) b.set({ desiredSlot: { ...desiredSlot, unanswered: unanswered.slice(due.length) } });
-  return due.map(({ trigger }) => trigger);
+  return due.map(({ request }) => request);
 }
 
-function refuseAsAlreadyServing(b: StepBuilder, { source, requests }: Trigger): void {
+function refuseAsAlreadyServing(b: StepBuilder, { requests }: TakeoverRequest): void {
   const why = refusal("unchanged", `slot ${b.settings.slot} is already serving, or is about to`);
-  b.report({ kind: "trigger_dropped", source, requests, refusal: why });
+  reportDropped(b, "api", requests, why);
 }
 
 /** Whether the watched slot file asks this container to serve and no takeover has been attempted for that yet. */
@@ -129,5 +129,5 @@ export function dropTakeoverRequestIfAlreadyServing(b: StepBuilder): void {
   if (requested === undefined || phase.kind !== "serving") return;
   b.set({ desiredSlot: { ...desiredSlot, requested: undefined } });
   const why = refusal("unchanged", "this slot is still serving: the successor of its epoch has disappeared");
-  b.report({ kind: "trigger_dropped", source: "api", requests: requested.requests, refusal: why });
+  reportDropped(b, "api", requested.requests, why);
 }

@@ -1,11 +1,10 @@
 /**
- * Chooses the bootstrap for a supervisor's first epoch if the configured one was rolled back, or needs the approval of
- * a gate.
+ * Chooses the bootstrap for a supervisor's first epoch under a gate.
  *
  * @module
  */
 
-/** The approved bootstraps available for the first start, as file names of their snapshots. */
+/** The approved bootstraps available for the first start, as their digests. */
 export interface ApprovedBootstraps {
   /** This node's last good bootstrap. */
   readonly own?: string;
@@ -16,11 +15,11 @@ export interface ApprovedBootstraps {
 }
 
 /**
- * The bootstrap chosen for the first start. `givenUp` is the snapshot that was just abandoned after repeated failures.
+ * The bootstrap chosen for the first start. `givenUp` is the one that was just abandoned after repeated failures.
  */
 export interface FirstStart {
-  /** The snapshot to start. Undefined means the configured bootstrap, even if it is not approved. */
-  readonly snapshot?: string;
+  /** The digest to start. Undefined means the configured bootstrap, even if it is not approved. */
+  readonly bootstrap?: string;
   readonly from: "own" | "fleet" | "configured";
   readonly givenUp?: string;
 }
@@ -34,14 +33,14 @@ const STARTS_PER_BOOTSTRAP = 2;
  */
 export function chooseFirstBootstrap({ own, fleet, starts }: ApprovedBootstraps): FirstStart {
   const approved = [
-    ...(own === undefined ? [] : [{ from: "own", snapshot: own } as const]),
-    ...(fleet === undefined || fleet === own ? [] : [{ from: "fleet", snapshot: fleet } as const]),
+    ...(own === undefined ? [] : [{ from: "own", bootstrap: own } as const]),
+    ...(fleet === undefined || fleet === own ? [] : [{ from: "fleet", bootstrap: fleet } as const]),
   ];
   const position = starts % (approved.length * STARTS_PER_BOOTSTRAP + 1);
   const at = Math.floor(position / STARTS_PER_BOOTSTRAP);
   const before = position > 0 && position % STARTS_PER_BOOTSTRAP === 0 ? approved[at - 1] : undefined;
   return {
     ...(approved[at] ?? { from: "configured" } as const),
-    givenUp: before?.snapshot,
+    givenUp: before?.bootstrap,
   };
 }
