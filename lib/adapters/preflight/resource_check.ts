@@ -24,7 +24,7 @@ import { extractEnvoyError } from "../reasons/envoy_error.ts";
 import { createSecretMasker } from "../reasons/mask.ts";
 import type { EpochFlags } from "../bootstrap/argv.ts";
 import { collectInputFiles } from "./bootstrap.ts";
-import type { EnvoyChecks } from "./checks.ts";
+import type { CheckedFiles, EnvoyChecks } from "./checks.ts";
 
 /** The result of checking the file-based xDS resources of a bootstrap. */
 export type ResourceCheckResult =
@@ -192,7 +192,7 @@ class ResourceCheck {
     explain?: (stderr: string) => string,
   ): Promise<Validation> {
     // The extension selects the parser, so it is part of the cache key.
-    const plan = { ...this.plan, bootstrapPath, bootstrapDigest: sha256(text) + extname(bootstrapPath) };
+    const plan: CheckedFiles = { ...this.plan, bootstrapPath, bootstrap: sha256(text) + extname(bootstrapPath) };
     const { refusal: found } = await this.checks.validate(plan, flags, fingerprint, this.signal, explain);
     if (found === undefined) return PASSED;
     return found.name === "bootstrap_invalid" ? { kind: "rejected", reason: found.detail } : unknown(found.detail);
