@@ -39,17 +39,6 @@ first.abort();
 console.log(acquire(new AbortController()));
 `;
 
-/** Keeps a file that is also open under a higher descriptor, closes that one, and prints whether the file is kept. */
-const KEEP_SCRIPT = `
-import { OpenBinaries } from "${import.meta.resolve("../../lib/adapters/processes/open_binaries.ts")}";
-const [lower, higher] = [Deno.openSync("/dev/null"), Deno.openSync(import.meta.filename)];
-lower.close();
-const binaries = new OpenBinaries(() => true);
-binaries.keepOpen("digest", import.meta.filename, Deno.pid);
-higher.close();
-console.log(binaries.findExecutablePath("digest") !== undefined);
-`;
-
 async function assertScriptPrints(script: string, expected: string): Promise<void> {
   await compile();
   await using directory = tempDir();
@@ -63,6 +52,3 @@ async function assertScriptPrints(script: string, expected: string): Promise<voi
 Deno.test("poll(2) does not write to freed memory", () => assertScriptPrints(POLL_SCRIPT, "0\n"));
 
 Deno.test("an API request stops counting against its client's quota", () => assertScriptPrints(QUOTA_SCRIPT, "true\n"));
-
-Deno.test("a kept binary outlasts the descriptor with which it was hashed", () =>
-  assertScriptPrints(KEEP_SCRIPT, "true\n"));

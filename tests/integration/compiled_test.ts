@@ -30,7 +30,8 @@ Deno.test("compiled: handoffs triggered by an edit, SIGHUP, the API and a new bi
   await using fixture = createFixture();
   const envoy = fixture.directory.at("envoy");
   installByRename(envoyPath("1.39.3"), envoy);
-  const epochd = await fixture.start({ ...DIST, envoyPath: envoy, concurrency: 2, extraArguments: ["--watch-binary"] });
+  const extraArguments = ["--watch-binary", "--binary-dir", fixture.directory.at("binaries")];
+  const epochd = await fixture.start({ ...DIST, envoyPath: envoy, concurrency: 2, extraArguments });
   await until("the probe reports ready", async () => (await runReadinessProbe(epochd, [], "dist")).code === 0);
   const traffic = fixture.startTraffic();
   const changes: readonly (readonly [source: string, change: () => unknown])[] = [

@@ -58,7 +58,10 @@ Deno.test("the README's commands exit with 0 on a good bootstrap, and with 1 on 
   await runAll(1);
   const setArgs = ["config", "set", 'services.envoy.envoy_args=["--disable-extensions","none"]', "--no-persist"];
   assert.equal((await epochd.command(...setArgs)).code, 1);
+  const failures = findEvents(epochd, "handoff_failed").length;
   assert.equal((await epochd.command("restart", "--no-wait")).code, 0);
+  // Until then, a rollback would cancel that restart.
+  await until("the restart has failed", () => findEvents(epochd, "handoff_failed").length > failures);
   assert.match((await epochd.command("rollback")).stdout, /^rolled back .*epoch 3 is serving/s);
   await until("the first bootstrap serves", async () => await fetchGeneration(fixture) === "first");
   assert.equal(countHandoffs(epochd), 3);

@@ -63,6 +63,7 @@ Deno.test("after a rollback, a file that only the restored bootstrap references 
 
   Deno.writeTextFileSync(bodyPath, "two");
   await until("the new file serves", async () => (await fetchOnce(fixture.listener, { path: "/file" })).body === "two");
+  await waitForHandoff(epochd, 3);
   await assertServes(fixture, epochd, "first");
   await waitForSync(epochd, "rolled_back");
 });

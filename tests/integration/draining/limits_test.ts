@@ -88,7 +88,7 @@ Deno.test("a rollback of the configuration does not wait at the limit", async ()
   assert.equal(changed.code, 0, changed.stderr);
   await waitUntilOnlyOneEpochAccepts(fixture, epochd, 1);
   const kept = await openStream(fixture);
-  const rolledBack = await epochd.command("rollback", "--no-persist");
+  const rolledBack = await epochd.command("rollback");
   assert.equal(rolledBack.code, 0, rolledBack.stderr);
   await waitForExit(epochd, 0);
   assert.deepEqual(listCuts(epochd), [[0, "limit", 1]]);
