@@ -50,14 +50,8 @@ async function crashDuringStuckHandoff(
   await fixture.waitForEvent("epoch_progress", undefined, since);
   await killServingEnvoy(fixture);
   await fixture.waitForEvent("service_gap", undefined, since);
-  // If both Envoys die and epochd sees the child's exit first, it does not retry the handoff.
-  const { refusal: first } = await fixture.waitForEvent("handoff_failed", undefined, since);
-  if (first !== "child_died") {
-    // The crash interrupted the handoff, so epochd tries the stuck bootstrap once more and then times out.
-    await fixture.patchSettings({ live_timeout: "2s" });
-    await fixture.waitForEvent("handoff_failed", ({ refusal }) => refusal === "live_timeout", since);
-    await fixture.patchSettings({ live_timeout: "60s" });
-  }
+  // Clients may have reached the successor, so the attempt counts against retry_limit.
+  await fixture.waitForEvent("handoff_failed", undefined, since);
   const { epoch } = await waitForSingleEpoch(fixture);
   await fixture.assertHealthy(epoch);
   assert.ok(!fixture.traffic.snapshot().generations.includes("stuck"));

@@ -134,6 +134,7 @@ export const scenarios: readonly Scenario[] = [{
     fixture.writeBootstrap({ generation: "waits" });
     fixture.epochd.signal("SIGHUP");
     await fixture.waitForEvent("trigger_deferred", ({ reason }) => reason === "admin_silent", since);
+    fixture.epochd.signal("SIGHUP");
     await fixture.waitForEvent("trigger_coalesced", undefined, since);
     assert.equal(fixture.countEvents("epoch_spawned"), 1);
     stopped.resume();
