@@ -30,7 +30,7 @@ Deno.test("an admin key cannot disable or bypass signature checks for pushed bin
       },
     }),
   );
-  const { port, keys } = await startWithApiKeys(fixture, { configPath });
+  const { epochd, port, keys } = await startWithApiKeys(fixture, { configPath });
   const patch = async (fields: unknown, path = "/v1/config/services/envoy") => {
     const headers = { "content-type": "application/merge-patch+json" };
     const { status, body } = await sendRequest({ port }, `PATCH ${path}?persist=false`, {
@@ -40,6 +40,9 @@ Deno.test("an admin key cannot disable or bypass signature checks for pushed bin
     });
     return [status, body] as const;
   };
+  // Its rollback would change Envoy's flags.
+  assert.equal((await patch({ envoy_args: ["--service-zone", "b"] }))[0], 202);
+  await epochd.waitForEvent("handoff_live");
   assert.equal((await patch({ binary_public_keys: [publicKey] }))[0], 200, "enabling signature checks must be allowed");
   const other = {
     envoy_path: envoyPath(),
@@ -60,7 +63,7 @@ Deno.test("an admin key cannot disable or bypass signature checks for pushed bin
     const [status, body] = await patch(fields, path);
     assert.deepEqual([status, /requires signatures/.test(body)], [409, true], `${JSON.stringify(fields)}: ${body}`);
   }
-  const back = await sendRequest({ port }, "POST /v1/rollback?persist=false", { key: keys.admin });
+  const back = await sendRequest({ port }, "POST /v1/rollback", { key: keys.admin });
   assert.deepEqual([back.status, /requires signatures/.test(back.body)], [409, true], back.body);
   const pushed = await sendRequest({ port }, "PUT /v1/services/envoy/binary", { key: keys.admin, body: "\x7fELF" });
   assert.deepEqual([pushed.status, /signature_missing/.test(pushed.body)], [422, true], pushed.body);
