@@ -66,7 +66,7 @@ export function privateAdminOf(epoch: number): AdminAddress {
  *     saved [approved=BOOTSTRAP] [last_good=PLAN] [rolled_back=DIGEST:USE] [pushed=BINARY[:on_probation]]    the journal
  *     rollback NAME PLAN [cold]           hand_back NAME BOOTSTRAP      `epochd rollback`, here or to the other slot
  *     hup | request NAME [force] [cold] [takeover] [settings] | push NAME BINARY [cold] | config NAME
- *         Each request reads the files as they were last observed, or as in a last word `reads=PLAN`.
+ *         Each request reads the files as they were last observed, or as in `reads=PLAN`, [asked MS ago].
  *     stop SOURCE | reopen | start | marker ok|PROBLEM...
  *
  * OBSERVED is a running Envoy: `EPOCH[:draining][:foreign][:udp][:orphan][:aborted=PID][:cx=ALL[/BUSY]][:dropped=PACKETS]`. In a
@@ -77,7 +77,7 @@ export function parseEvent(line: string, nowMs: number, state: State): EventData
   const attempt = Number(args[0]);
   const id = args[0];
   const value = (name: string) => args.find((arg) => arg.startsWith(`${name}=`))?.slice(name.length + 1);
-  const files = readFiles(state, value("reads"), nowMs);
+  const files = readFiles(state, value("reads"), parseQueryTimeMs(args, nowMs));
   const options = { force: args.includes("force") || undefined, cold: args.includes("cold") || undefined };
   const request = (change: RequestedChange): EventData => ({
     kind: "request",

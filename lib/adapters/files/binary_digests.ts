@@ -58,6 +58,9 @@ export class BinaryDigests {
    * twice.
    */
   checkExecutableAndGetDigest(path: string): Promise<BinaryInspection> {
+    // A request must not wait for a hash that runs in the background.
+    const digest = this.#findByPath(path)?.digest;
+    if (digest !== undefined) return Promise.resolve({ kind: "usable", digest });
     return this.#queue.run(() =>
       this.#checkExecutableAndGetDigestNow(path).finally(() => this.#isFirstInspection = false)
     );
@@ -65,11 +68,7 @@ export class BinaryDigests {
 
   /** Returns whether the file still has a stat that is known to belong to `digest`. Does not read the file. */
   hasDigest(path: string, digest: string): boolean {
-    try {
-      return this.#findByStat(buildStatKey(Deno.statSync(path)))?.digest === digest;
-    } catch {
-      return false;
-    }
+    return this.#findByPath(path)?.digest === digest;
   }
 
   /**
@@ -171,6 +170,14 @@ export class BinaryDigests {
     // The first binary stays, because it would get another digest if it were seen again.
     if (this.#known.push(content) > MAX_KNOWN) this.#known.splice(1, 1);
     return content;
+  }
+
+  #findByPath(path: string): KnownBinary | undefined {
+    try {
+      return this.#findByStat(buildStatKey(Deno.statSync(path)));
+    } catch {
+      return undefined;
+    }
   }
 
   #findByStat(stat: string): KnownBinary | undefined {

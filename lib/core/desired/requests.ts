@@ -62,6 +62,15 @@ export function onRequest(b: StepBuilder, request: ChangeRequest, files: FilesRe
   // A rollback stays due, and counts its attempts, whatever is requested meanwhile.
   if (!isAutomaticRollbackDue(b.state)) forgetFailure(b);
   enqueue(b, source, { id, source, force, cold, ...waiting });
+  if (request.kind === "restart" && !force && !cold) joinHandoffIfNewer(b, files.atMs);
+}
+
+/** Reading a new binary takes so long that a watch can begin the handoff that a restart has asked for at `atMs`. */
+function joinHandoffIfNewer(b: StepBuilder, atMs: number): void {
+  const { phase } = b.state;
+  if (phase.kind !== "replacing" || "refusal" in phase.step || phase.handoff.isCancelled) return;
+  const isSameChange = listUnappliedInputs(b.state).length === 0 && listQueuedRequests(b.state).length === 1;
+  if (isSameChange && phase.handoff.beganAtMs > atMs) addQueuedRequestsTo(b, phase);
 }
 
 function findPhaseObstacle({ phase }: State): Refusal | undefined {
@@ -212,7 +221,7 @@ export function supersedeLapsedRequests(b: StepBuilder): void {
 
 /** Lets the queued requests join the handoff in progress if all of them are plain restarts for the same change. */
 export function joinHandoff(b: StepBuilder, phase: Replacing, plan: Plan): boolean {
-  const { handoff, from } = phase;
+  const { from } = phase;
   const queued = listQueuedRequests(b.state);
   const isChange = !isSamePlan(plan, from.plan) || plan.referencedFiles !== from.plan.referencedFiles;
   const isSame = ({ referencedFiles }: WaitingRequest) =>
@@ -220,9 +229,15 @@ export function joinHandoff(b: StepBuilder, phase: Replacing, plan: Plan): boole
   if (queued.length === 0 || !isChange || !queued.every(isSame) || listUnappliedInputs(b.state).length > 0) {
     return false;
   }
-  const requests = listIds(queued);
-  dequeue(b, handoff);
-  b.report({ kind: "trigger_coalesced", source: "api", requests, waiting: requests.length, handoff: handoff.id });
-  b.setPhase({ ...phase, handoff: { ...handoff, requests: [...handoff.requests, ...requests] } });
+  addQueuedRequestsTo(b, phase);
   return true;
+}
+
+function addQueuedRequestsTo(b: StepBuilder, phase: Replacing): void {
+  const { handoff } = phase;
+  const queued = listQueuedRequests(b.state);
+  const [requests, { source }] = [listIds(queued), queued[0]!];
+  dequeue(b, handoff);
+  b.report({ kind: "trigger_coalesced", source, requests, waiting: requests.length, handoff: handoff.id });
+  b.setPhase({ ...phase, handoff: { ...handoff, requests: [...handoff.requests, ...requests] } });
 }
