@@ -66,13 +66,18 @@ property("draining epochs never pile up, nor outlive their deadline", changesInA
   for (const { event: { atMs }, after, timers, pendingQueries } of world.trace) {
     if (after.draining.length === 0) continue;
     assert.ok(timers.has("drain_poll") || pendingQueries > 0, `nothing polls the draining epochs at ${atMs} ms`);
-    // An epoch over the limit may be frozen, and then it runs until it gets SIGKILL.
-    const settled = after.draining.filter(({ sinceMs }) => atMs - sinceMs > MAX_TERMINATION_MS + RELAY_TIMEOUT_MS);
     const isServing = after.phase.kind === "serving" && atMs - after.phase.epoch.liveAtMs > MAX_TERMINATION_MS;
-    if (isServing) assert.ok(settled.length <= settings.maxDrainingEpochs, `${settled.length} at ${atMs} ms`);
-    const remaining = after.draining.filter(({ signalledAtMs }) => signalledAtMs === undefined);
     const hasFrozen = world.envoys.all.some(({ frozeAtMs }) => frozeAtMs !== undefined);
-    if (!hasFrozen) assert.ok(remaining.length <= settings.maxDrainingEpochs + 1, `${remaining.length} at ${atMs} ms`);
+    // Aborted successors have a limit of their own.
+    for (const rivals of Map.groupBy(after.draining, ({ isAborted }) => isAborted).values()) {
+      // An epoch over the limit may be frozen, and then it runs until it gets SIGKILL.
+      const settled = rivals.filter(({ sinceMs }) => atMs - sinceMs > MAX_TERMINATION_MS + RELAY_TIMEOUT_MS);
+      if (isServing) assert.ok(settled.length <= settings.maxDrainingEpochs, `${settled.length} at ${atMs} ms`);
+      const remaining = rivals.filter(({ signalledAtMs }) => signalledAtMs === undefined);
+      if (!hasFrozen) {
+        assert.ok(remaining.length <= settings.maxDrainingEpochs + 1, `${remaining.length} at ${atMs} ms`);
+      }
+    }
     // The deadline of an epoch that shares UDP sockets starts again when its successor is restarted.
     for (const { number, sinceMs } of after.draining.filter(({ sharesUdp }) => !sharesUdp)) {
       assert.ok(atMs - sinceMs <= maxDrainMs(settings), `epoch ${number} still drains at ${atMs} ms`);
