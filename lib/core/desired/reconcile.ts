@@ -18,7 +18,7 @@ import type { Epoch } from "../model/epoch.ts";
 import type { FailureStage } from "../model/desired.ts";
 import type { Handoff } from "../model/envoys.ts";
 import { desiredPlan, type Inputs, isSamePlan, listDifferentInputs } from "../model/inputs.ts";
-import type { State } from "../model/state.ts";
+import type { Phase, State } from "../model/state.ts";
 import type { Refusal } from "../model/refusal.ts";
 import { StepBuilder } from "../model/step_builder.ts";
 import { acceptWatchedContent } from "./files.ts";
@@ -33,6 +33,7 @@ import { watchedEpoch } from "../envoys/running.ts";
 export function reconcile(b: StepBuilder): void {
   endRollbackIfApprovedAgain(b);
   provePushedBinary(b);
+  if (isEnding(b.state.phase) && b.state.debouncing !== undefined) b.set({ debouncing: undefined });
   acceptWatchedContent(b);
   supersedeLapsedRequests(b);
   forgetObsoleteFailure(b);
@@ -59,12 +60,14 @@ function provePushedBinary(b: StepBuilder): void {
   if (!isPushedAgain) select(b, withOverride(b.state, "binary", provePush(overrides.binary, binary)));
 }
 
+function isEnding(phase: Phase): boolean {
+  return phase.kind === "ended" || (phase.kind === "stopping" && phase.after === undefined);
+}
+
 function forgetObsoleteFailure(b: StepBuilder): void {
-  const { failure, phase, debouncing } = b.state;
-  const isStopping = phase.kind === "ended" || (phase.kind === "stopping" && phase.after === undefined);
-  if (isStopping && debouncing !== undefined) b.set({ debouncing: undefined });
+  const { failure, phase } = b.state;
   if (failure === undefined) return;
-  if (isStopping || !isInCharge(phase) || !isSamePlan(failure.plan, desiredPlan(b.state))) forgetFailure(b);
+  if (isEnding(phase) || !isInCharge(phase) || !isSamePlan(failure.plan, desiredPlan(b.state))) forgetFailure(b);
 }
 
 /** A rollback needs no handoff if it has cancelled a change, or if a crash has already started its plan. */
