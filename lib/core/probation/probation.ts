@@ -87,9 +87,11 @@ function beginProbation(b: StepBuilder, { number, plan }: Epoch, change: Change 
       isCutShort: true,
     });
   }
-  // A plan that has not become the last good one is no standard for its successor, nor for its own restart.
+  // A plan that has not become the last good one is no standard for its own restart. One that has failed, or still may,
+  // is none for the next change either, which would pass with the same errors.
   const isUnproven = restartablePlans(b.state).length > 1;
-  const isNoStandard = unfinished !== undefined || (isUnproven && isSamePlan(last?.plan, plan));
+  const hasFailed = last?.step.kind === "ended" && last.step.outcome === "failed";
+  const isNoStandard = unfinished !== undefined || (isUnproven && (hasFailed || isSamePlan(last?.plan, plan)));
   const baseline = (isNoStandard ? last?.baseline : undefined) ?? change?.baseline;
   const { id, requests = [], force = false, cold = false } = change?.handoff ?? {};
   const errors = force ? undefined : beginErrorCheck(baseline, b.nowMs);
