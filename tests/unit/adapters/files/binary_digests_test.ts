@@ -54,6 +54,15 @@ Deno.test("the SHA-256 of a binary identified by its stat becomes available late
     strictEqual(digests.getSha256IfHashed("another"), "another");
   }));
 
+Deno.test("a known binary does not wait for the hash that runs in the background", () =>
+  withDigestCache(async (digests, dir) => {
+    const path = writeBinary(dir, "envoy", "#!one");
+    const first = await getDigest(digests, path);
+    const hashing = digests.hashPendingBinaries();
+    strictEqual(await Promise.race([hashing, getDigest(digests, path)]), first);
+    await hashing;
+  }));
+
 Deno.test("touching or reinstalling a binary with the same bytes keeps its digest", () =>
   withDigestCache(async (digests, dir) => {
     const path = writeBinary(dir, "envoy", "#!one");
