@@ -17,8 +17,8 @@ const LAYERS: Readonly<Record<string, Layers>> = {
   "lib": [
     ["base"],
     ["settings"],
-    ["core", "native", "fleet"],
-    ["config", "observe", "install"],
+    ["core", "native"],
+    ["config", "observe", "install", "fleet"],
     ["runtime"],
     ["adapters"],
     ["http", "doctor"],

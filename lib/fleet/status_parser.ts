@@ -7,6 +7,7 @@
 
 import * as z from "zod";
 import type { NodeProbation, RefusedChange, SlotStatus } from "./model.ts";
+import { refusalPolicy } from "../core/model/refusal_policy.ts";
 
 const CENTURY_MS = 100 * 365 * 86_400_000;
 const MAX_TEXT_LENGTH = 500;
@@ -68,20 +69,11 @@ function parseService(value: unknown): SlotStatus {
   return { kind: "silent", problem: `its status is invalid: ${path.join(".")}: ${message}` };
 }
 
-/** The refusals whose cause may be the control plane or another pod. epochd tries again, so a rollout waits. */
-const NOT_OF_THE_CONTENT = [
-  "control_plane_silent",
-  "control_plane_unreachable",
-  "handoff_elsewhere",
-  "resource_rejected",
-  "successor_incomplete",
-];
-
 function toContainerStatus(
   { phase, step, note = "", epochs, draining, probation, sync, refused }: Service,
 ): SlotStatus {
   const refusals = refused
-    .filter(({ isCurrent, refusal }) => isCurrent !== false && !NOT_OF_THE_CONTENT.includes(refusal.name ?? ""))
+    .filter(({ isCurrent, refusal }) => isCurrent !== false && refusalPolicy(refusal).cause !== "remote")
     .map(toRefusedChange);
   if (phase === "standing_by") {
     const able = step === "able" ? "yes" : step === "unable" ? "no" : "unknown";

@@ -5,11 +5,11 @@
  */
 
 import { desiredPlan, type Inputs, isSamePlan, toInputs, undoUnprovenPushes } from "../model/inputs.ts";
-import type { Refusal, RefusalName } from "../model/refusal.ts";
+import type { Refusal } from "../model/refusal.ts";
 import type { RolledBackFile } from "../model/probation.ts";
 import type { SavedPlans } from "../model/desired.ts";
 import { StepBuilder } from "../model/step_builder.ts";
-import { isTransient } from "../model/refusal_policy.ts";
+import { isTransient, refusalPolicy } from "../model/refusal_policy.ts";
 import { recordFailure } from "./retry.ts";
 import { accept, withAccepted, withOverride } from "./selection.ts";
 import { select } from "./queue.ts";
@@ -35,23 +35,13 @@ export function choosePlanForStart(b: StepBuilder, bootstrap = b.state.start?.ap
   return { ...desiredPlan(b.state), bootstrap };
 }
 
-/** The refusals that do not depend on the plan. */
-const OF_THE_NODE: readonly RefusalName[] = [
-  "base_id_held",
-  "segment_foreign",
-  "segment_missing",
-  "shared_memory_unusable",
-  "snapshot_failed",
-  "stopping",
-];
-
 /**
  * Returns what to start instead of a plan that has failed, so that a typo does not become an outage: the last good plan,
  * and then the files without their overrides. Returns undefined if nothing is left. It writes no override.
  */
 export function chooseFallback(b: StepBuilder, plan: Inputs, reason: Refusal): Inputs | undefined {
   const { start, accepted } = b.state;
-  if (start === undefined || OF_THE_NODE.includes(reason.name)) return undefined;
+  if (start === undefined || refusalPolicy(reason).cause === "node") return undefined;
   const failed = [...start.failed, toInputs(plan)];
   const isUntried = (one: Inputs | undefined) => one !== undefined && !failed.some((other) => isSamePlan(one, other));
   // Rolled-back content must not return because of a busy port.

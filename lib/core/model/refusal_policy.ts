@@ -25,11 +25,21 @@ export interface RefusalPolicy {
    * - `preflight`: it depends on the circumstances, so only the handoff's own checks count.
    */
   readonly decidedBy: "content" | "preflight" | "start";
+  /**
+   * Where the cause is.
+   *
+   * - `plan`: in the plan, or in how it fits this node.
+   * - `node`: any plan would be refused, so a start does not fall back to another one.
+   * - `remote`: it may be the control plane or another pod, so a fleet's rollout waits for the next attempt.
+   */
+  readonly cause: "plan" | "node" | "remote";
 }
 
-const FAILED: RefusalPolicy = { retry: "if_watched", decidedBy: "preflight" };
+const FAILED: RefusalPolicy = { retry: "if_watched", decidedBy: "preflight", cause: "plan" };
 const INVALID_CONTENT: RefusalPolicy = { ...FAILED, decidedBy: "content" };
 const TRANSIENT: RefusalPolicy = { ...FAILED, retry: "soon" };
+const NODE_FAULT: RefusalPolicy = { ...FAILED, cause: "node" };
+const REMOTE_FAULT: RefusalPolicy = { ...FAILED, cause: "remote" };
 
 const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
   // Envoy rejects the bootstrap, or the binary cannot run.
@@ -40,7 +50,7 @@ const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
 
   // The change failed on this node, and would fail again until someone intervenes.
   address_unavailable: FAILED,
-  base_id_held: FAILED,
+  base_id_held: NODE_FAULT,
   binary_hangs: FAILED,
   binary_missing: FAILED,
   bootstrap_missing: FAILED,
@@ -50,30 +60,30 @@ const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
   probation_failed: FAILED,
   resource_invalid: FAILED,
   rolled_back: FAILED,
-  segment_foreign: FAILED,
-  segment_missing: FAILED,
-  shared_memory_unusable: FAILED,
+  segment_foreign: NODE_FAULT,
+  segment_missing: NODE_FAULT,
+  shared_memory_unusable: NODE_FAULT,
 
   // The change failed, but may work on another attempt.
   address_in_use: TRANSIENT,
   child_died: { ...TRANSIENT, decidedBy: "start" },
   internal_error: TRANSIENT,
   live_timeout: { ...TRANSIENT, decidedBy: "start" },
-  snapshot_failed: { ...TRANSIENT, retry: "after_disk_delay" },
+  snapshot_failed: { ...NODE_FAULT, retry: "after_disk_delay" },
   spawn_failed: TRANSIENT,
   superseded_by_crash: TRANSIENT,
   validation_crashed: TRANSIENT,
 
   // Either the control plane or the new bootstrap may be at fault, for example by a wrong node id or route name.
-  successor_incomplete: FAILED,
-  control_plane_silent: FAILED,
-  resource_rejected: { ...FAILED, retry: "on_xds_update" },
+  successor_incomplete: REMOTE_FAULT,
+  control_plane_silent: REMOTE_FAULT,
+  resource_rejected: { ...REMOTE_FAULT, retry: "on_xds_update" },
 
   // The change was not attempted, so nothing is known about it.
-  control_plane_unreachable: { ...FAILED, retry: "steadily" },
-  handoff_elsewhere: TRANSIENT,
+  control_plane_unreachable: { ...REMOTE_FAULT, retry: "steadily" },
+  handoff_elsewhere: { ...REMOTE_FAULT, retry: "soon" },
   gate_closed: FAILED,
-  stopping: FAILED,
+  stopping: NODE_FAULT,
   superseded: FAILED,
   unchanged: FAILED,
 
@@ -96,9 +106,9 @@ const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
   upload_broken: FAILED,
 };
 
-/** Returns the policy for a refusal. An unknown name, read from another version's state files, counts as a failure. */
-export function refusalPolicy({ name }: Refusal): RefusalPolicy {
-  return POLICIES[name] ?? FAILED;
+/** Returns the policy for a refusal. An unknown name, from another version of epochd, counts as a failure. */
+export function refusalPolicy({ name = "" }: { readonly name?: string }): RefusalPolicy {
+  return Object.hasOwn(POLICIES, name) ? POLICIES[name as RefusalName] : FAILED;
 }
 
 /** Whether a refusal has a cause that usually passes by itself, such as a busy port or a full disk. */
