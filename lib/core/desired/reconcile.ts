@@ -129,7 +129,12 @@ export function onHandoffFailed(b: StepBuilder, handoff: Handoff, reason: Refusa
  *
  * @param problem Why the content is unavailable. Undefined if the preflight has used what was requested.
  */
-export function acceptSubstitutes(b: StepBuilder, requested: Inputs, used: Inputs, problem: string | undefined): void {
+export function acceptFallbackFiles(
+  b: StepBuilder,
+  requested: Inputs,
+  used: Inputs,
+  problem: string | undefined,
+): void {
   if (problem === undefined) return;
   b.report({ kind: "content_unavailable", problem });
   for (const name of listDifferentInputs(requested, used)) {

@@ -11,7 +11,7 @@ import type { Probation } from "../model/probation.ts";
 import { isReplaceablePod, type Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import { StepBuilder } from "../model/step_builder.ts";
-import { acceptSubstitutes } from "../desired/reconcile.ts";
+import { acceptFallbackFiles } from "../desired/reconcile.ts";
 import { mayRetry } from "../desired/retry.ts";
 import { rollBackFailedPlan } from "../desired/requests.ts";
 
@@ -74,5 +74,5 @@ export function onPreflightPassed(
   { plan, unavailable }: Extract<Event, { kind: "preflight_passed" }>,
 ): void {
   if (unavailable !== undefined && isSamePlan(requested, b.state.lastGood)) finishRollback(b, undefined);
-  acceptSubstitutes(b, requested, plan, unavailable);
+  acceptFallbackFiles(b, requested, plan, unavailable);
 }
