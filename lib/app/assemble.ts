@@ -59,7 +59,7 @@ export interface AssemblyOptions
 
 /** The adapters of one service. Creating them starts nothing. */
 export class ServiceAdapters {
-  readonly ports: ServicePorts;
+  readonly ports: ServicePorts & { readonly preflight: EnvoyPreflight };
   readonly contents: ServiceContents;
   readonly plans: JournalPlans;
   readonly stats: EnvoyStats;

@@ -207,6 +207,8 @@ export class Services implements RunningServices {
     const entry = this.getServiceState(name) === "running" ? this.#entries.get(name) : undefined;
     const adapters = entry?.adapters ?? this.#createAdapters(name, config);
     const { preflight } = adapters.ports;
+    const unusable = await preflight.checkNewPaths(config);
+    if (unusable !== undefined) return unusable;
     const { signal } = new AbortController();
     const state = entry?.service.state ?? initialState;
     const plan = previewPlan(state, observedInputs(await adapters.contents.readFiles(config), config), force);

@@ -26,10 +26,12 @@ import { type Inputs, NO_CONTENT } from "../../core/model/inputs.ts";
 import type { ServiceConfig } from "../../settings/service_config.ts";
 import { shortDigest } from "../../observe/format.ts";
 
+type Paths = Pick<ServiceConfig, "envoyConfig" | "envoyPath">;
+
 /** The inputs and dependencies of `EnvoyPreflight`. */
 export interface EnvoyPreflightOptions {
   /** The current paths of the files. `envoyPath` must contain a slash, because PATH is not searched. */
-  readonly getPaths: () => Pick<ServiceConfig, "envoyConfig" | "envoyPath">;
+  readonly getPaths: () => Paths;
   readonly getFlags: (plan: Inputs) => EpochFlags;
   /** The socket path for the admin that epochd adds to a bootstrap without one (`getAddedAdminPath`). */
   readonly addedAdminPath: string;
@@ -137,6 +139,16 @@ export class EnvoyPreflight implements Preflight {
     return { kind: "passed", plan, cached: result.known !== undefined, ...result, unavailable };
   }
 
+  /** Returns a refusal if a path is about to change to an unusable file. A plan has no digest for such a file. */
+  async checkNewPaths({ envoyConfig, envoyPath }: Paths): Promise<Refusal | undefined> {
+    const current = this.options.getPaths();
+    const files = [
+      envoyConfig === current.envoyConfig ? undefined : await this.#readBootstrap(envoyConfig),
+      envoyPath === current.envoyPath ? undefined : await this.#inspectBinary(envoyPath),
+    ];
+    return files.find((file) => file !== undefined && "name" in file);
+  }
+
   async fingerprintReferencedFiles(plan: Inputs): Promise<string | undefined> {
     const bootstrap = this.options.snapshots.get(plan.bootstrap);
     const parsed = bootstrap && this.#parseBootstrap(bootstrap, this.options.getFlags(plan));
@@ -145,7 +157,7 @@ export class EnvoyPreflight implements Preflight {
 
   /** Finds the bootstrap and the binary by their digests. Content that is gone is replaced by its file, if allowed. */
   async #findContent(request: PreflightRequest, signal: AbortSignal): Promise<Candidate | Refusal> {
-    const { snapshots, finder, getFlags } = this.options;
+    const { snapshots, finder, getFlags, getPaths } = this.options;
     const { plan, isExact } = request;
     const stored = await snapshots.find(plan.bootstrap) ??
       refusal(
@@ -153,14 +165,18 @@ export class EnvoyPreflight implements Preflight {
         `the snapshot of the bootstrap ${shortDigest(plan.bootstrap)} is missing or damaged`,
       );
     const bootstrap = "name" in stored && (!isExact || plan.bootstrap === NO_CONTENT)
-      ? await this.#readBootstrap(plan)
+      ? await this.#readBootstrap(getPaths().envoyConfig)
       : stored;
     if ("name" in bootstrap) return bootstrap;
+    // What has appeared since has been neither accepted nor approved.
+    if (plan.bootstrap === NO_CONTENT) {
+      return refusal("bootstrap_missing", `${bootstrap.path} could not be read at the time of the request`);
+    }
     const path = await finder.find(plan.binary);
     const binary = typeof path === "string"
       ? { binary: plan.binary, binaryPath: path }
       : !isExact || plan.binary === NO_CONTENT
-      ? await this.#inspectBinary()
+      ? await this.#inspectBinary(getPaths().envoyPath)
       : path;
     if ("name" in binary) return binary;
     const problems = [stored, path].flatMap((one) => typeof one === "object" && "name" in one ? one.detail : []);
@@ -169,19 +185,12 @@ export class EnvoyPreflight implements Preflight {
     return { request, signal, bootstrap, parsed, binary, flags, unavailable: problems.join("; ") || undefined };
   }
 
-  async #readBootstrap(plan: Inputs): Promise<BootstrapContent | Refusal> {
-    const { envoyConfig: path } = this.options.getPaths();
+  async #readBootstrap(path: string): Promise<BootstrapContent | Refusal> {
     const file = await this.options.snapshots.readFile(path);
-    if (file.kind === "unusable") return refusal(BOOTSTRAP_REFUSALS[file.why], file.problem);
-    // What has appeared since has been neither accepted nor approved.
-    if (plan.bootstrap === NO_CONTENT) {
-      return refusal("bootstrap_missing", `${path} could not be read at the time of the request`);
-    }
-    return { ...file, path };
+    return file.kind === "unusable" ? refusal(BOOTSTRAP_REFUSALS[file.why], file.problem) : { ...file, path };
   }
 
-  async #inspectBinary(): Promise<Candidate["binary"] | Refusal> {
-    const { envoyPath: binaryPath } = this.options.getPaths();
+  async #inspectBinary(binaryPath: string): Promise<Candidate["binary"] | Refusal> {
     const file = await this.options.finder.inspect(binaryPath);
     if (file.kind === "usable") return { binary: file.digest, binaryPath };
     return refusal(file.why === "missing" ? "binary_missing" : "binary_not_executable", file.problem);
