@@ -120,20 +120,22 @@ export class Configuration {
 
   /**
    * Applies a change of the watched file, restarting only the affected services. Returns undefined if this content has
-   * already been applied or refused.
+   * already been applied. Refused content is checked again, but enters the log and the history only once.
    */
-  async onFileChanged(digest: string, { isRetry = false } = {}): Promise<ChangeOutcome | undefined> {
-    if (digest === this.#refusedFile?.digest && !isRetry) return undefined;
-    if (digest === this.#file?.digest) {
-      // The file was edited back to the content that is already applied.
-      this.#refusedFile = undefined;
-      return undefined;
-    }
-    return await this.#enqueueChange(
-      (running) => this.#readFile(running),
-      { who: "watched file", source: "file" },
-      false,
-    );
+  onFileChanged(digest: string): Promise<ChangeOutcome | undefined> {
+    return this.#queue.run(async () => {
+      if (digest === this.#file?.digest) {
+        // The file was edited back to the content that is already applied.
+        this.#refusedFile = undefined;
+        return undefined;
+      }
+      const options = { who: "watched file", source: "file" } as const;
+      const reported = this.#refusedFile?.digest;
+      const outcome = await this.#validateAndApplyChange((running) => this.#readFile(running), options, false);
+      const isRepeated = reported !== undefined && reported === this.#refusedFile?.digest;
+      if (outcome.kind === "refused" && !isRepeated) this.recordRefusal(outcome, options);
+      return outcome;
+    });
   }
 
   /** Reports that the watched file cannot be read. The running configuration stays in effect. */
@@ -202,13 +204,9 @@ export class Configuration {
     const { diff, requested } = checked;
     const leaving = diff.added.find((name) => runningServices.getServiceState(name) === "leaving");
     if (leaving !== undefined) {
-      return buildRefusedChangeOutcome(
-        "service_leaving",
-        `service ${leaving} was removed and is still draining: add it again after it has stopped`,
-        {
-          service: leaving,
-        },
-      );
+      const detail = `service ${leaving} was removed and is still draining: add it again after it has stopped`;
+      const refused = buildRefusedChangeOutcome("service_leaving", detail, { service: leaving });
+      return this.#rememberRefusedFile(given.fileDigest, refused, options);
     }
     // A real reload leaves the unchanged services to the preflights of their own handoffs.
     const everyService = restartAll && options.dryRun ? { force: options.force } : undefined;
@@ -243,7 +241,7 @@ export class Configuration {
     { dryRun = false }: ChangeOptions,
   ): ChangeRefused {
     const { name, detail } = outcome.refusal;
-    // Remember the refused file for the status, and so that further watch events do not retry the same content.
+    // Remember the refused file for the status, and so that its retries are not reported again.
     if (digest !== undefined && !dryRun) this.#refusedFile = { name, detail, wallMs: this.#wallMs(), digest };
     return outcome;
   }

@@ -168,7 +168,7 @@ Deno.test("reloading an invalid file or a static change restarts nothing and sho
   );
 });
 
-Deno.test("a change to the watched epochd.yaml restarts only the affected services, and the same content is not tried twice", async () => {
+Deno.test("a change to the watched epochd.yaml restarts only the affected services, and a repeated refusal is logged once", async () => {
   await using fixture = await createConfigFixture();
   assert.equal(
     await fixture.configuration.onFileChanged(await hashConfigFile(fixture)),
@@ -184,7 +184,8 @@ Deno.test("a change to the watched epochd.yaml restarts only the affected servic
     expectRefused(await fixture.configuration.onFileChanged(await hashConfigFile(fixture))).name,
     "static_parameter",
   );
-  assert.equal(await fixture.configuration.onFileChanged(await hashConfigFile(fixture)), undefined);
+  expectRefused(await fixture.configuration.onFileChanged(await hashConfigFile(fixture)));
+  assert.equal(fixture.logged.filter(({ kind }) => kind === "config_refused").length, 1);
   assert.equal(fixture.configuration.summary().refused?.name, "static_parameter");
   fixture.editYaml("base_id: 5", "base_id: 2");
   assert.equal(await fixture.configuration.onFileChanged(await hashConfigFile(fixture)), undefined);
