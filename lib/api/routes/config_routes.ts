@@ -20,6 +20,8 @@ import { getQueuedRestartStatus, unknownServiceResponse } from "./service_routes
 import { createOutcomeWaiter, getWaitTimeoutMs, type OutcomeWaiter } from "./wait.ts";
 import { socketClient } from "../auth/client_identity.ts";
 import { listHistory } from "../../runtime/journal/history.ts";
+import { HOW_TO_REAPPLY } from "../../observe/format.ts";
+import { serviceFieldDescriptions } from "../../settings/service_schema.ts";
 
 /**
  * Returns the handlers that read, change and reload the configuration, roll back and list the history, keyed by
@@ -107,6 +109,10 @@ async function handleConfigChange(
         ((digest, services) => matches(service === undefined ? [digest] : [digest, services[service] ?? ""])),
     });
     if (outcome.kind === "refused") return buildRefusalResponse(outcome.refusal);
+    if (outcome.verdict === "unchanged" && !outcome.dryRun && query.wait !== "accepted") {
+      const unsynced = checkSynced(context, service === undefined ? call.body : { services: { [service]: call.body } });
+      if (unsynced !== undefined) return buildRefusalResponse(unsynced);
+    }
     for (const { request } of Object.values(outcome.services)) {
       if (request !== undefined) {
         context.telemetry.recordRequester(request, identity.who, query.reason || undefined, identity.peer);
@@ -116,6 +122,24 @@ async function handleConfigChange(
   } finally {
     waiting.close();
   }
+}
+
+/**
+ * Returns a refusal if `body` has a hot-restart setting of a service that does not run what its settings say. A repeated
+ * edit starts no handoff, so it would otherwise succeed although the first one has failed or was rolled back.
+ */
+function checkSynced({ control }: ApiContext, body: unknown): ConfigRefusal | undefined {
+  for (const [service, { sync }] of Object.entries(control.status().services)) {
+    const isConcerned = serviceFieldDescriptions.some(({ key, lifecycle }) =>
+      lifecycle === "hot-restart" && getValueAtPath(body, ["services", service, key]) !== undefined
+    );
+    if (!isConcerned || sync === undefined || sync.state === "synced") continue;
+    const advice = sync.state === "rolled_back" ? HOW_TO_REAPPLY : "see `epochd status`";
+    const detail = `the settings already have these values, but service ${service} is not synced: ` +
+      `${sync.why ?? "a change is still being applied"}; ${advice}`;
+    return { name: "not_synced", detail, service };
+  }
+  return undefined;
 }
 
 const statuses: Partial<Record<ConfigRefusal["name"], number>> = {

@@ -26,6 +26,7 @@ export type ConfigRefusalName =
   | "config_read_only"
   | "etag_differs"
   | "history_unknown"
+  | "not_synced"
   | "preflight_failed"
   | "rollback_not_now"
   | "service_leaving"
