@@ -54,7 +54,7 @@ export class ServiceBinaries implements Binaries {
       service,
       store,
       digests,
-      check: (path, options) => preflightEnvoyBinary(service, adapters, path, options),
+      check: (binary, options) => preflightEnvoyBinary(service, adapters, binary, options),
       request: (request) => this.services.request(name, request),
       log: (fact) => this.services.log.supervisor(fact),
     });
@@ -70,7 +70,7 @@ export class ServiceBinaries implements Binaries {
 async function preflightEnvoyBinary(
   service: Service,
   adapters: ServiceAdapters,
-  path: string,
+  { path, digest }: { readonly path: string; readonly digest: string },
   { cold, clientDisconnected }: BinarySwitchRequestOptions,
 ): Promise<{ readonly version: string } | Refusal> {
   const headerRefusal = checkBinaryHeader(path);
@@ -90,6 +90,8 @@ async function preflightEnvoyBinary(
       : String(ran.error);
     return refusal(ran.kind === "timeout" ? "binary_hangs" : "spawn_failed", `run ${path} --version: ${why}`);
   }
+  // It was hashed while it was received.
+  await adapters.contents.digests.addVerifiedFile(path, digest);
   const file = await adapters.contents.finder.inspect(path);
   if (file.kind === "unusable") return refusal("binary_not_executable", file.problem);
   const plan = { ...desiredPlan(service.state), binary: file.digest };

@@ -15,7 +15,7 @@ export interface BinaryPushesOptions {
   readonly digests: { toSha256(digest: string): Promise<string>; fromSha256(sha256: string): Promise<string> };
   /** Runs the preflight checks on a binary and returns its version. */
   readonly check: (
-    path: string,
+    binary: { readonly path: string; readonly digest: string },
     options: BinarySwitchRequestOptions,
   ) => Promise<{ readonly version: string } | Refusal>;
   readonly request: (request: RequestedChange & RequestOptions) => Promise<string | undefined>;
@@ -53,7 +53,7 @@ export class BinaryPushes {
     const { digest, path } = received;
     if (await isUnchanged(digest)) return await received.discard() ?? { kind: "unchanged", digest };
     // The service's state may have changed during the upload.
-    const checked = findPushObstacle(service.state) ?? await check(path, options);
+    const checked = findPushObstacle(service.state) ?? await check(received, options);
     if ("name" in checked) {
       await received.discard();
       // Hide the temporary path, which no longer exists and means nothing to the client.

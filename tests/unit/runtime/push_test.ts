@@ -17,7 +17,7 @@ async function startService(dir: TempDir, check: (path: string) => Promise<Refus
     service,
     store: await prepareStore(dir),
     digests: { toSha256: same, fromSha256: same },
-    check: async (path) => await check(path) ?? { version: "1.40.0" },
+    check: async ({ path }) => await check(path) ?? { version: "1.40.0" },
     request: () => Promise.resolve("r1"),
     log: () => {},
   });
