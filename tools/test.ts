@@ -20,7 +20,15 @@ import { printSummary } from "./test/report.ts";
 import { findMissingPackages, installPackages, type Requirements } from "./test/requirements.ts";
 import { type FileOutcome, rerunFailedFiles } from "./test/rerun.ts";
 import { failSkippedTests, runDenoTest, skippedFileResult } from "./test/run.ts";
-import { CHECK, findRequirements, isInDefaultGroup, selectTestFiles, SUITES, type TestFile } from "./test/suites.ts";
+import {
+  CHECK,
+  findRequirements,
+  isExclusive,
+  isInDefaultGroup,
+  selectTestFiles,
+  SUITES,
+  type TestFile,
+} from "./test/suites.ts";
 import { projectDir } from "./toolchain.ts";
 
 const CORES = navigator.hardwareConcurrency;
@@ -85,8 +93,9 @@ async function runSelectedTests(
 ): Promise<{ outcomes: readonly FileOutcome[]; failedSteps: readonly string[] }> {
   const { files } = plan;
   const inProcess = files.filter(({ suite }) => suite.isInProcess);
-  const onKubernetes = files.filter(({ suite }) => suite.needs?.kubernetes);
-  const others = files.filter((file) => !inProcess.includes(file) && !onKubernetes.includes(file));
+  const concurrent = files.filter((file) => !inProcess.includes(file) && !isExclusive(file));
+  const onKubernetes = concurrent.filter(({ suite }) => suite.needs?.kubernetes);
+  const others = concurrent.filter((file) => !onKubernetes.includes(file));
   const failedSteps: string[] = [];
   const step = (name: string, action: () => Promise<unknown>) =>
     action().catch((error) => void failedSteps.push(`${name}: ${describeError(error)}`));
@@ -94,7 +103,7 @@ async function runSelectedTests(
   const missingPackages = await printRequirementsAndListMissingPackages(needs, plan.mayInstallPackages);
 
   // If this fails, the tests that need Kubernetes report it.
-  if (onKubernetes.length > 0) await installKubernetesOrSkipReason();
+  if (needs.some(({ kubernetes }) => kubernetes)) await installKubernetesOrSkipReason();
   if (plan.mayInstallPackages && missingPackages.length > 0) {
     await step("install Debian packages", () => installPackages(missingPackages));
   }
@@ -113,7 +122,8 @@ async function runSelectedTests(
     runTestFiles(onKubernetes, 1, plan),
     runTestFiles(others, PARALLEL_FILES, plan),
   ]);
-  const outcomes = await rerunFailedFiles([...first, ...rest.flat()], (file) => {
+  const last = await runTestFiles(files.filter(isExclusive), 1, plan);
+  const outcomes = await rerunFailedFiles([...first, ...rest.flat(), ...last], (file) => {
     print(`\n${file.path} failed. Running it again, alone.`);
     return runOrSkipTestFile(file, plan);
   });

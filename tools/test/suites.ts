@@ -103,6 +103,9 @@ export const SUITES: readonly Suite[] = [
   { name: "slots", group: "manual", needs: CLUSTER },
 ];
 
+/** Files that overload the machine on purpose. Any test that ran at the same time would time out. */
+const EXCLUSIVE_FILES = ["tests/cluster/slow_node_test.ts"];
+
 /** What the smoke tests need, whichever suite they are from. */
 const SMOKE_NEEDS: Requirements = { packages: ["openssl"] };
 
@@ -127,6 +130,11 @@ export function selectTestFiles(targets: readonly string[]): readonly TestFile[]
 /** Whether `make test` runs the file in this way. */
 export function isInDefaultGroup({ suite, subset }: TestFile): boolean {
   return suite.group === "default" || subset !== undefined;
+}
+
+/** Whether no other file may run at the same time. */
+export function isExclusive({ path }: TestFile): boolean {
+  return EXCLUSIVE_FILES.includes(path);
 }
 
 export function findRequirements({ suite, subset }: TestFile): Requirements {
