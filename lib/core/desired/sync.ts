@@ -15,6 +15,7 @@ import {
   type RollbackOverride,
   type Selection,
 } from "../model/inputs.ts";
+import { explainFailure } from "../model/probation.ts";
 import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import { currentServingEpoch } from "../envoys/running.ts";
@@ -50,10 +51,8 @@ export function deriveSyncStatus(state: State, settings: Settings): SyncStatus |
   if (!isInCharge(state.phase)) return undefined;
   const { probation, failure, queued, phase } = state;
   const serving = currentServingEpoch(state);
-  const step = isSamePlan(probation?.plan, serving?.plan) ? probation?.step : undefined;
-  if (step?.kind === "rolling_back" || (step?.kind === "ended" && step.outcome === "failed")) {
-    return { state: "failing", why: `the serving plan has failed its probation: ${step.why}` };
-  }
+  const why = probation && isSamePlan(probation.plan, serving?.plan) ? explainFailure(probation) : undefined;
+  if (why !== undefined) return { state: "failing", why: `the serving plan has failed its probation: ${why}` };
   if (failure !== undefined) {
     return { state: "refused", why: `refused ${failure.refusal.name}: ${failure.refusal.detail}` };
   }

@@ -32,6 +32,8 @@ export interface Probation {
   readonly handBackTo?: string;
   /** The traffic that the epoch is compared with. */
   readonly baseline?: Baseline;
+  /** Why this plan failed an error check and kept serving. Its restarts inherit this until one passes or is forced. */
+  readonly failedCheck?: string;
   readonly step:
     /** `errors` is absent if the change was forced. `isExtended` is set while the end waits for evidence. */
     | { readonly kind: "running"; readonly endsAtMs: number; readonly errors?: ErrorCheck; readonly isExtended?: true }
@@ -39,6 +41,11 @@ export interface Probation {
     | { readonly kind: "rolling_back"; readonly why: string; readonly failedAtMs: number }
     /** `rollbackEpoch` is the epoch that has replaced the failed one. */
     | ProbationResult & { readonly kind: "ended"; readonly endedAtMs: number; readonly rollbackEpoch?: number };
+}
+
+/** Returns why the probation's plan counts as failed, or undefined if it does not. */
+export function explainFailure({ step, failedCheck }: Probation): string | undefined {
+  return step.kind === "rolling_back" || (step.kind === "ended" && step.outcome === "failed") ? step.why : failedCheck;
 }
 
 /** The rollback override of the bootstrap, in the form that owner.json has had since 0.3.0. */

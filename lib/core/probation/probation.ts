@@ -8,7 +8,7 @@
 import type { Handoff } from "../model/envoys.ts";
 import { type Epoch, type Exit, formatExit } from "../model/epoch.ts";
 import type { Baseline, ErrorCheck, Traffic } from "../model/traffic.ts";
-import type { Probation, ProbationResult } from "../model/probation.ts";
+import { explainFailure, type Probation, type ProbationResult } from "../model/probation.ts";
 import { refusal } from "../model/refusal.ts";
 import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
@@ -90,7 +90,7 @@ function beginProbation(b: StepBuilder, { number, plan }: Epoch, change: Change 
   // A plan that has not become the last good one is no standard for its own restart. One that has failed, or still may,
   // is none for the next change either, which would pass with the same errors.
   const isUnproven = restartablePlans(b.state).length > 1;
-  const hasFailed = last?.step.kind === "ended" && last.step.outcome === "failed";
+  const hasFailed = last !== undefined && explainFailure(last) !== undefined;
   const isNoStandard = unfinished !== undefined || (isUnproven && (hasFailed || isSamePlan(last?.plan, plan)));
   const baseline = (isNoStandard ? last?.baseline : undefined) ?? change?.baseline;
   const { id, requests = [], force = false, cold = false } = change?.handoff ?? {};
@@ -99,7 +99,8 @@ function beginProbation(b: StepBuilder, { number, plan }: Epoch, change: Change 
   const handBackTo = change?.handBackTo ?? (unfinished && last?.handBackTo);
   const step = { kind: "running", endsAtMs: b.nowMs + probationMs, errors } as const;
   const probation = { epoch: number, plan, handoff: id, requests, needsColdRestart, handBackTo, baseline, step };
-  b.set({ probation });
+  const failedCheck = !force && isSamePlan(last?.plan, plan) ? last?.failedCheck : undefined;
+  b.set({ probation: { ...probation, failedCheck } });
   b.setTimer("probation", probationMs);
 }
 
@@ -124,8 +125,9 @@ export function checkErrors(b: StepBuilder, attempt: number, traffic: Traffic | 
   if (traffic === undefined || currentServingEpoch(b.state)?.attempt !== attempt) return;
   const errors = addSample(probation.step.errors, traffic, b.nowMs, b.settings.maxErrorIncrease);
   const why = findFailure(errors);
-  if (why === undefined) b.set({ probation: { ...probation, step: { ...probation.step, errors } } });
-  else failProbation(b, probation, why, b.settings.rollbackOn === "errors" && canRollBack(b));
+  if (why === undefined) return b.set({ probation: { ...probation, step: { ...probation.step, errors } } });
+  const isRolledBack = b.settings.rollbackOn === "errors" && canRollBack(b);
+  failProbation(b, { ...probation, failedCheck: isRolledBack ? undefined : why }, why, isRolledBack);
 }
 
 /**
@@ -212,15 +214,18 @@ function findHealthDoubt(state: State): string | undefined {
 function completeProbation(b: StepBuilder, probation: Probation, errors: ErrorCheck | undefined): void {
   const doubt = findHealthDoubt(b.state);
   const result: ProbationResult = doubt === undefined
-    ? concludeProbation(b, errors)
+    ? concludeProbation(b, probation, errors)
     : { outcome: "unknown", why: doubt };
-  endProbation(b, probation, result);
-  if (doubt === undefined && !result.areClientsWaiting) setLastGood(b, probation.plan);
+  const failedCheck = result.outcome === "passed" ? undefined : probation.failedCheck;
+  endProbation(b, { ...probation, failedCheck }, result);
+  if (doubt === undefined && failedCheck === undefined && !result.areClientsWaiting) setLastGood(b, probation.plan);
 }
 
-function concludeProbation(b: StepBuilder, errors: ErrorCheck | undefined): ProbationResult {
+function concludeProbation(b: StepBuilder, probation: Probation, errors: ErrorCheck | undefined): ProbationResult {
   if (errors === undefined) return { outcome: "passed", why: "it did not crash; errors were not checked" };
   const result = concludeErrorCheck(errors, b.nowMs);
+  // A load balancer stops sending traffic to a failing node, so the absence of errors proves nothing.
+  if (probation.failedCheck !== undefined) return result;
   // Only a user who has asked for the error check wants a fleet to stop for lack of evidence.
   if (result.outcome === "passed" || result.areClientsWaiting || b.settings.rollbackOn === "errors") return result;
   return { outcome: "passed", why: `it did not crash; the error check is undecided: ${result.why}` };
