@@ -164,7 +164,8 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
       return "number" in found ? cutDrainingEpoch(b, found, "request") : undefined;
     }
     case "udp_listeners":
-      return b.set({ hasUdpListeners: event.isPresent });
+      // An earlier "no" does not outlast a failed query, because LDS can add a listener at any time.
+      return b.set({ hasUdpListeners: event.isPresent ?? (b.state.hasUdpListeners || undefined) });
     case "sockets_kept":
       return b.set({ keptSocketsOf: event.epoch });
     case "reopen_logs":

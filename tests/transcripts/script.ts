@@ -57,7 +57,7 @@ export function privateAdminOf(epoch: number): AdminAddress {
  *     content SUBJECT DIGEST | content SUBJECT unusable PROBLEM...     file PATH
  *     sample ATTEMPT none | sample ATTEMPT REQUESTS FAILED [WAITING [asked MS ago]]   totals since the epoch started
  *     polled [busy|OBSERVED...] [short_of_memory]      a poll of the draining epochs; `busy`: each has a connection
- *     terminate EPOCH                     udp_listeners yes|no
+ *     terminate EPOCH                     udp_listeners yes|no|unknown
  *     lock ATTEMPT taken|held             published ok|PROBLEM...
  *     peers [epochs=OBSERVED,OBSERVED] [beat=EPOCH [beat_age=MS]] [owner=EPOCH[:ready]] [answers=EPOCH] [xds[=rejected]] [mine] [lock] [succeeded] [stopping] [announced=AGE_MS] [slot=a|b[:traffic]] [to_end]
  *             [rolled_back=DIGEST] [fallback=SNAPSHOT] [hand_back=probation|rollback[:cold]]      in owner.json; to b0
@@ -123,7 +123,7 @@ export function parseEvent(line: string, nowMs: number, state: State): EventData
     case "terminate":
       return { kind: "terminate_requested", epoch: Number(args[0]) };
     case "udp_listeners":
-      return { kind: "udp_listeners", isPresent: args[0] === "yes" };
+      return { kind: "udp_listeners", isPresent: args[0] === "unknown" ? undefined : args[0] === "yes" };
     case "passed":
       return {
         kind: "preflight_passed",

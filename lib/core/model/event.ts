@@ -200,7 +200,8 @@ export type EventData =
     /** True if the memory limit of this supervisor's cgroup leaves no room for another Envoy. */
     readonly isMemoryShort: boolean;
   }
-  | { readonly kind: "udp_listeners"; readonly isPresent: boolean }
+  /** `isPresent` is undefined if the query has failed. */
+  | { readonly kind: "udp_listeners"; readonly isPresent: boolean | undefined }
   | ({ readonly kind: "vitals"; readonly attempt: number; readonly sentAtMs: number } & Vitals)
   | { readonly kind: "drain_result"; readonly attempt: number; readonly ok: boolean; readonly detail: string }
   | { readonly kind: "segment_repaired"; readonly attempt: number; readonly outcome: RepairOutcome }

@@ -207,7 +207,7 @@ export interface DrainState {
   readonly isMemoryShort: boolean;
   /** The Envoy whose predecessor has died while it read their UDP sockets. A recovery handoff follows if it serves. */
   readonly unreadUdpAttempt?: number;
-  /** Whether the newest Envoy had UDP listeners when it was last asked. Undefined if it has never responded. */
+  /** Whether the newest Envoy had UDP listeners when it was last queried. Undefined if that is unknown. */
   readonly hasUdpListeners?: boolean;
 }
 

@@ -58,6 +58,8 @@ export class EffectRunner {
    * to run, if one arrived in the meantime.
    */
   readonly #queriesInFlight = new Map<string, (() => Promise<void>) | undefined>();
+  /** Sequence numbers of the queries for UDP listeners. The one after a commit can outlast the next preflight's. */
+  readonly #udpQueries = { started: 0, reported: 0 };
   #backgroundCheck: AbortController | undefined;
   #isMarkerWritten: Promise<boolean> | undefined;
 
@@ -354,8 +356,11 @@ export class EffectRunner {
   }
 
   async #queryUdpListeners(): Promise<void> {
+    const query = ++this.#udpQueries.started;
     const isPresent = await this.ports.draining.hasUdpListeners();
-    if (isPresent !== undefined) this.submit({ kind: "udp_listeners", isPresent });
+    if (query < this.#udpQueries.reported) return;
+    this.#udpQueries.reported = query;
+    this.submit({ kind: "udp_listeners", isPresent });
   }
 
   #spawnEnvoy({ kind: _, attempt, ...request }: Extract<Effect, { kind: "spawn" }>): void {

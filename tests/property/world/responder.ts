@@ -171,10 +171,10 @@ export class Responder {
     });
   }
 
-  /** Reports whether the newest Envoy has UDP listeners, if it responds. */
+  /** Reports whether the newest Envoy has UDP listeners. That is unknown unless it responds. */
   probeUdpListeners(): void {
     const newest = this.envoys.chain.at(-1);
-    if (newest?.frozen === "no") this.submit({ kind: "udp_listeners", isPresent: newest.hasUdpListeners });
+    this.submit({ kind: "udp_listeners", isPresent: newest?.frozen === "no" ? newest.hasUdpListeners : undefined });
   }
 
   #simulateAdminQuery<T>(read: () => T | "timeout", toEvent: (response: T | "timeout") => EventData): void {

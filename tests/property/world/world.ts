@@ -295,13 +295,14 @@ export class SupervisorSimulation {
     this.#checkContentIsKept(effect.plan);
     this.responder.respondAfter(1, 150, () => {
       const result = this.disk.preflight(effect);
-      this.responder.probeUdpListeners();
       this.responder.respondAfter(1, 250, () => {
         // A cancelled preflight sometimes still delivers its result.
         if (this.#cancelled.has(attempt) && random.chance(0.7)) return;
         if (result.kind === "refused") return this.submitEvent({ ...result, kind: "preflight_refused", attempt });
         this.submitEvent({ ...result, kind: "preflight_passed", attempt, cached: random.chance(0.5) });
       });
+      // Only now, so that the preflight counts as a pending query when this event arrives.
+      this.responder.probeUdpListeners();
     });
   }
 
