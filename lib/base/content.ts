@@ -6,6 +6,7 @@
 
 import { createHash } from "node:crypto";
 import { describeError, isNotFoundError } from "./errors.ts";
+import { readWhenWritten, STILL_OPEN } from "./open_writes.ts";
 
 /** A file's content and its SHA-256 in hex, or the reason why the file cannot be used. */
 export type FileContent =
@@ -17,8 +18,16 @@ export type FileContent =
  */
 const MAX_BYTES = 268_435_456;
 
-/** Reads and hashes a regular file. Never rejects: a missing, unreadable or empty file is returned as `unusable`. */
+/**
+ * Reads and hashes a regular file, after waiting for its writer ({@link readWhenWritten}). Never rejects: a missing,
+ * unreadable, empty or unfinished file is returned as `unusable`.
+ */
 export async function readAndHashFile(path: string, maxBytes = MAX_BYTES): Promise<FileContent> {
+  return await readWhenWritten(path, () => readAndHashNow(path, maxBytes)) ??
+    { kind: "unusable", why: "unreadable", problem: `read ${path}: ${STILL_OPEN}` };
+}
+
+async function readAndHashNow(path: string, maxBytes: number): Promise<FileContent> {
   const unusable = (why: "missing" | "unreadable" | "empty", text: string): FileContent => {
     return { kind: "unusable", why, problem: `read ${path}: ${text}` };
   };

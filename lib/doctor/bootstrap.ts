@@ -7,19 +7,13 @@
 import { findFlagValue } from "../config/rules/envoy_args.ts";
 import { readEnvoyVersion } from "../adapters/envoy/restricted_admin.ts";
 import { parseBootstrapYaml } from "../adapters/bootstrap/bootstrap_yaml.ts";
+import { listStaticListeners } from "../adapters/bootstrap/static_addresses.ts";
 import { MAX_SAFE_DRAIN_TIME_MS, resetsStreamsInDrain, STREAM_RESET_FIX } from "../adapters/envoy/stream_resets.ts";
 import { readTextSync } from "../base/content.ts";
 import { formatDuration } from "../base/duration.ts";
 import { extractEnvoyReleaseNumber, isEnvoyAtLeast } from "../core/model/epoch.ts";
 import { type CheckedService, type CheckResult, fail, type Finding, ok, unknown, warn } from "./check.ts";
-import {
-  asJsonObject,
-  asObjectList,
-  getProtoDurationMs,
-  getProtoField,
-  isProtoEnum,
-  type JsonObject,
-} from "../base/proto_json.ts";
+import { asJsonObject, getProtoDurationMs, getProtoField, isProtoEnum, type JsonObject } from "../base/proto_json.ts";
 
 /**
  * Checks the bootstrap for UDP listeners without QUIC, and for an `initial_fetch_timeout` that lets a successor become
@@ -77,12 +71,6 @@ function readParsedBootstraps(path: string, configYaml: string | undefined): rea
 /** Returns the static UDP listeners that do not use QUIC. */
 function findNonQuicUdpListeners(bootstraps: readonly JsonObject[]): readonly JsonObject[] {
   return listStaticListeners(bootstraps).filter((listener) => isUdpListener(listener) && !isQuicListener(listener));
-}
-
-function listStaticListeners(bootstraps: readonly JsonObject[]): readonly JsonObject[] {
-  return bootstraps.flatMap((tree) =>
-    asObjectList(getProtoField(asJsonObject(getProtoField(tree, "static_resources")), "listeners"))
-  );
 }
 
 /**

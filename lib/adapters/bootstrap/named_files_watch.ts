@@ -72,7 +72,7 @@ export class NamedFilesWatch {
       if (hasResources) this.#updateWatches();
       // Report the change only if Envoy will not reload the file by itself. Envoy reloads on a rename, but not on a
       // later write in place.
-      if (last === "written" || !isReloadedByEnvoy(readAgain, previous.inodes, inodes)) this.options.onFileChange(path);
+      if (last !== "moved" || !isReloadedByEnvoy(readAgain, previous.inodes, inodes)) this.options.onFileChange(path);
     }, () => {});
     return close;
   }

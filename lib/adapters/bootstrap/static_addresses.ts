@@ -153,7 +153,8 @@ function toSocketOption(option: JsonObject): SocketOption {
   return { level: Number(option.level ?? 0), name: Number(option.name ?? 0), value };
 }
 
-function listStaticListeners(trees: readonly JsonObject[]): readonly JsonObject[] {
+/** Lists `static_resources.listeners`, whether or not they bind an address. */
+export function listStaticListeners(trees: readonly JsonObject[]): readonly JsonObject[] {
   return trees.flatMap((tree) =>
     asObjectList(getProtoField(asJsonObject(getProtoField(tree, "static_resources")), "listeners"))
   );

@@ -7,10 +7,11 @@
 import type { WatchedContent } from "../../runtime/service/ports.ts";
 import { buildStatKey, type FileContent, readAndHashFile } from "../../base/content.ts";
 import type { BinaryDigests, BinaryInspection } from "./binary_digests.ts";
-import { type FileChange, flushInotifyEvents, watchDirectories } from "../system/inotify.ts";
+import { type ChangeListener, type FileChange, flushInotifyEvents, watchDirectories } from "../system/inotify.ts";
 import { isMountPoint } from "../system/mounts.ts";
 import { findWatchPoints, hasSameDirectories, type WatchPoints } from "./watch_points.ts";
 import { describeError } from "../../base/errors.ts";
+import { WriteTracker } from "../../base/open_writes.ts";
 import type { Content } from "../../core/model/inputs.ts";
 import type { WatchMode } from "../../core/model/desired.ts";
 
@@ -151,6 +152,7 @@ class PathWatch {
   #reported: Content | undefined;
   #lastChange: FileChange | undefined;
   #moves = 0;
+  readonly #writes: WriteTracker;
 
   constructor(
     private readonly path: string,
@@ -159,12 +161,14 @@ class PathWatch {
     private readonly report: ContentListener,
     private readonly onModeChange: (mode: WatchMode, reason: string) => void,
   ) {
+    this.#writes = new WriteTracker(path, flushInotifyEvents);
     this.#runOrQueueChangeCheck("event");
     this.#schedulePoll();
   }
 
   close(): void {
     this.#closing.abort();
+    this.#writes[Symbol.dispose]();
     clearTimeout(this.#timer);
     this.#watcher?.close();
     this.#watcher = undefined;
@@ -214,13 +218,9 @@ class PathWatch {
     this.#points = points;
     if (this.#watcher !== undefined && same) return;
     const old = this.#watcher;
+    this.#writes.onWriteEnded();
     try {
-      this.#watcher = this.options.watchDirectories([...points.directories.keys()], (path, change) => {
-        if (this.#closed || (path !== undefined && !this.#isWatchedPath(path))) return;
-        this.#lastChange = change ?? this.#lastChange;
-        if (change === "moved") this.#moves++;
-        this.#runOrQueueChangeCheck("event");
-      });
+      this.#watcher = this.options.watchDirectories([...points.directories.keys()], this.#onEvent);
       const mounted = findBindMountedFile(points.paths);
       if (mounted === undefined) this.#setWatchMode("events", [...points.directories.keys()].join(", "));
       else this.#setWatchMode("mount", `${mounted} is mounted as a single file; mount its directory instead`);
@@ -238,9 +238,16 @@ class PathWatch {
     old?.close();
   }
 
-  #isWatchedPath(path: string): boolean {
-    return this.#points.paths.has(path) || this.#points.directories.has(path);
-  }
+  readonly #onEvent: ChangeListener = (path, change) => {
+    const { paths, directories, target } = this.#points;
+    if (this.#closed || (path !== undefined && !paths.has(path) && !directories.has(path))) return;
+    if (change === "written" && path === target) this.#writes.onWrite();
+    // An overflow may have dropped the close.
+    else if (change !== undefined || path === undefined) this.#writes.onWriteEnded();
+    if (change === "moved") this.#moves++;
+    if (change === "moved" || change === "created" || change === "written") this.#lastChange = change;
+    this.#runOrQueueChangeCheck("event");
+  };
 
   async #reportIfContentChanged(reason: "event" | "poll"): Promise<void> {
     const stat = await this.#readStatKey();

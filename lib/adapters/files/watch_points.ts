@@ -13,6 +13,8 @@ export interface WatchPoints {
   readonly directories: ReadonlyMap<string, string>;
   /** The paths whose events matter: each symlink, and the final file or the first missing component. */
   readonly paths: ReadonlySet<string>;
+  /** The last of `paths`. */
+  readonly target?: string;
 }
 
 /** The kernel's limit on symlinks in one path resolution (ELOOP). */
@@ -52,7 +54,7 @@ export async function findWatchPoints(path: string): Promise<WatchPoints> {
     at = here;
     parts = rest;
   }
-  return { directories, paths };
+  return { directories, paths, target: [...paths].at(-1) };
 }
 
 /** Returns whether both sets contain the same directories, by path and by inode. */

@@ -12,6 +12,7 @@ import {
   findStaticAddresses,
   findStaticListeners,
   hasAdminSocketOptions,
+  listStaticListeners,
   type StaticAddress,
 } from "../bootstrap/static_addresses.ts";
 import { parseBootstrapYaml } from "../bootstrap/bootstrap_yaml.ts";
@@ -25,6 +26,8 @@ export interface BootstrapSockets {
   readonly admin: ReturnType<typeof findAdminListener>;
   readonly hasAdminSocketOptions: boolean;
   readonly listeners: readonly StaticListener[];
+  /** Unlike `listeners`, this counts those without a fixed address too. */
+  readonly hasStaticListeners: boolean;
   /** Whether listeners come from LDS. */
   readonly hasDynamicListeners: boolean;
   /** Whether it has a tracer, or an access log that is not a file. */
@@ -69,6 +72,7 @@ export function findBootstrapSockets(trees: readonly JsonObject[]): BootstrapSoc
     admin: findAdminListener(trees),
     hasAdminSocketOptions: hasAdminSocketOptions(trees),
     listeners: findStaticListeners(trees),
+    hasStaticListeners: listStaticListeners(trees).length > 0,
     addresses: findStaticAddresses(trees),
     hasTelemetry: hasTelemetry(trees),
     canStopAccepting: canStopAccepting(trees),
@@ -78,6 +82,11 @@ export function findBootstrapSockets(trees: readonly JsonObject[]): BootstrapSoc
       return Boolean(getProtoField(dynamic, "lds_config") ?? getProtoField(dynamic, "lds_resources_locator"));
     }),
   };
+}
+
+/** Whether a bootstrap has static listeners or LDS. */
+export function hasListeners({ hasStaticListeners, hasDynamicListeners }: BootstrapSockets): boolean {
+  return hasStaticListeners || hasDynamicListeners;
 }
 
 /** Envoy's access loggers are `envoy.extensions.access_loggers.NAME`, and its tracers `envoy.config.trace` or `tracers`. */

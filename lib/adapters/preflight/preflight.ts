@@ -7,6 +7,7 @@ import {
   type BootstrapSockets,
   canParseConfigYaml,
   findBootstrapSockets,
+  hasListeners,
   parseBootstrap,
 } from "./bootstrap.ts";
 import { removeAdminSocketOptions } from "../bootstrap/merged_bootstrap.ts";
@@ -104,6 +105,11 @@ const NOT_PRINTED = refusal(
   "Envoy accepts the bootstrap, but epochd cannot get its admin address from Envoy; write it and any --config-yaml " +
     "in standard YAML or JSON, without admin.socket_options",
 );
+const NO_LISTENERS = refusal(
+  "no_listeners",
+  "the bootstrap has neither static listeners nor LDS, so it may be truncated; to close all listeners, use " +
+    "`epochd restart --force`",
+);
 const UNSUPPORTED_ADMIN = refusal(
   "bootstrap_invalid",
   "epochd cannot listen on admin.address: use a pipe, or a numeric IP address without a zone or a custom resolver",
@@ -134,6 +140,7 @@ export class EnvoyPreflight implements Preflight {
     if ("name" in planned) return refuse(planned);
     const result = await this.#checkPredecessor(planned) ?? await this.#checkPlan(planned);
     if ("name" in result) return refuse(result);
+    if (await this.#removesAllListeners(planned)) return refuse(NO_LISTENERS);
     if (signal.aborted) return refuse(CANCELLED);
     const { plan, unavailable } = planned;
     return { kind: "passed", plan, cached: result.known !== undefined, ...result, unavailable };
@@ -241,6 +248,16 @@ export class EnvoyPreflight implements Preflight {
     return await checkHandoff?.() ??
       (hotRestartVersion === undefined ? undefined : checkInheritable?.(sockets.listeners)) ??
       (joining ? await checkJoin?.() : undefined);
+  }
+
+  /** A generator that dies after the `admin:` block leaves a valid bootstrap. */
+  async #removesAllListeners({ request: { replaces, force }, plan, sockets, flags }: Planned): Promise<boolean> {
+    if (force || replaces === undefined || hasListeners(sockets)) return false;
+    const { snapshots, getFlags } = this.options;
+    const content = await snapshots.find(replaces.bootstrap);
+    if (content === undefined) return false;
+    const before = this.#parseBootstrap(content, replaces.flags === NO_CONTENT ? flags : getFlags(replaces));
+    return before.kind === "parsed" ? hasListeners(before) : replaces.bootstrap !== plan.bootstrap;
   }
 
   /** Validates the bootstrap, then its xDS files, then its addresses, as far as the request's depth asks for that. */

@@ -9,12 +9,12 @@
 import { join } from "node:path";
 import { errno, libc, waitUntilReadable } from "./libc.ts";
 
-/** How a file changed: another file was renamed over it, or it was created or modified in place. */
-export type FileChange = "moved" | "written";
+/** What has happened to a path. `moved` is a rename onto it, `written` a write in place, and `closed` the end of one. */
+export type FileChange = "moved" | "created" | "written" | "closed" | "removed";
 
 /**
  * Receives an inotify event. `path` is undefined if the event queue overflowed, in which case anything may have
- * changed.
+ * changed. `change` is undefined then, and for a change of attributes.
  */
 export type ChangeListener = (path: string | undefined, change?: FileChange) => void;
 
@@ -30,16 +30,17 @@ const IN_NONBLOCK = 0o4000;
 const IN_CLOEXEC = 0o2000000;
 const IN_Q_OVERFLOW = 0x4000;
 const IN_IGNORED = 0x8000;
-/**
- * The events to watch: MODIFY, ATTRIB, CLOSE_WRITE, MOVED_FROM, MOVED_TO, CREATE, DELETE, DELETE_SELF and MOVE_SELF.
- */
-const WATCHED_EVENTS = 0x2 | 0x4 | 0x8 | 0x40 | 0x80 | 0x100 | 0x200 | 0x400 | 0x800;
-const IN_MOVED_TO = 0x80;
-/**
- * The events that count as a write: MODIFY and CREATE. CLOSE_WRITE is excluded, because it can arrive after the written
- * file has been renamed.
- */
-const WRITE_EVENTS = 0x2 | 0x100;
+/** Omits the writes to a file that has been replaced, which would still be reported under its old name. */
+const IN_EXCL_UNLINK = 0x4000000;
+const IN_ATTRIB = 0x4;
+const CHANGES: readonly (readonly [mask: number, FileChange])[] = [
+  [0x80, "moved"], // MOVED_TO
+  [0x100, "created"], // CREATE
+  [0x2, "written"], // MODIFY
+  [0x8, "closed"], // CLOSE_WRITE
+  [0x40 | 0x200 | 0x400 | 0x800, "removed"], // MOVED_FROM, DELETE, DELETE_SELF, MOVE_SELF
+];
+const WATCHED_EVENTS = CHANGES.reduce((all, [mask]) => all | mask, IN_ATTRIB);
 /** Size of `struct inotify_event` without the file name. */
 const HEADER_BYTES = 16;
 
@@ -111,7 +112,7 @@ class Inotify {
 
   addListener(listener: Listener): number {
     const path = new TextEncoder().encode(`${listener.directory}\0`);
-    const watch = this.#libc.inotify_add_watch(this.#fd, path, WATCHED_EVENTS);
+    const watch = this.#libc.inotify_add_watch(this.#fd, path, WATCHED_EVENTS | IN_EXCL_UNLINK);
     if (watch < 0) throw createInotifyError();
     const listeners = this.#listeners.get(watch) ?? new Set();
     this.#listeners.set(watch, listeners.add(listener));
@@ -178,9 +179,11 @@ class Inotify {
       }
       const listeners = this.#listeners.get(watch) ?? [];
       if ((mask & IN_IGNORED) !== 0) this.#listeners.delete(watch);
-      const change = (mask & IN_MOVED_TO) !== 0 ? "moved" : (mask & WRITE_EVENTS) !== 0 ? "written" : undefined;
-      for (const { directory, onChange } of listeners) {
-        yield () => onChange(join(directory, name.replace(/\0+$/, "")), change);
+      const change = CHANGES.find(([bits]) => (mask & bits) !== 0)?.[1];
+      // Hundreds of watched files can share a directory, so the path is built only once for all of them.
+      for (const [directory, group] of Map.groupBy(listeners, ({ directory }) => directory)) {
+        const path = join(directory, name.replace(/\0+$/, ""));
+        yield () => group.forEach(({ onChange }) => onChange(path, change));
       }
     }
   }

@@ -7,6 +7,7 @@
 
 import { type Document, isScalar, parseDocument, visit } from "yaml";
 import { sha256 } from "../../base/content.ts";
+import { readWhenWritten, STILL_OPEN } from "../../base/open_writes.ts";
 import type { Problem } from "../rules/problem.ts";
 import { describeError } from "../../base/errors.ts";
 
@@ -28,6 +29,10 @@ export type FileContent =
 
 /** Reads and parses epochd.yaml. Returns I/O and syntax errors as problems instead of throwing. */
 export async function readConfigFile(path: string): Promise<FileContent> {
+  return await readWhenWritten(path, () => readAndParse(path)) ?? createConfigFileError("--config", path, STILL_OPEN);
+}
+
+async function readAndParse(path: string): Promise<FileContent> {
   const text = await readText(path);
   if (typeof text !== "string") return createConfigFileError("--config", path, text.problem);
   const digest = sha256(text);

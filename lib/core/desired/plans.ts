@@ -157,12 +157,14 @@ export function buildPreflightRequest(
   { plan, source, force, cold }: Pick<HandoffRequest, "plan" | "source" | "force" | "cold">,
 ): PreflightRequest {
   const proven = restartablePlans(state).filter(isChecked).find((one) => isSamePlan(one, plan));
+  const serving = currentServingEpoch(state);
   return {
     plan: toInputs(plan),
+    replaces: serving && source !== "rollback" && source !== "recovery" ? toInputs(serving.plan) : undefined,
     depth: "full",
     isExact: force || cold && source !== "probation" || source === "rollback" || source === "push" || undefined,
     // A cold restart does not use the hot restart protocol, so the versions need not match.
-    hotRestartVersion: cold ? undefined : currentServingEpoch(state)?.hotRestartVersion,
+    hotRestartVersion: cold ? undefined : serving?.hotRestartVersion,
     provenWith: proven?.referencedFiles,
     // An invalid xDS file must not keep a failing epoch serving.
     force: force || source === "probation" || undefined,

@@ -143,7 +143,8 @@ export function beginEpochStart(b: StepBuilder, goal: StartGoal): void {
   if (!isChecked(goal.plan)) {
     b.setPhase({ kind: "starting", goal, step: { kind: "preflight", attempt, beganAtMs: b.nowMs } });
     const depth = goal.cause === "first" ? "first" : "restart";
-    return b.addEffects({ kind: "preflight", attempt, plan: goal.plan, depth });
+    const replaces = b.state.start?.lastGood;
+    return b.addEffects({ kind: "preflight", attempt, plan: goal.plan, depth, replaces });
   }
   if (!b.settings.crossPod || goal.cause !== "revival" || b.state.handoffLock) {
     return spawnEpoch(b, goal, attempt);

@@ -30,6 +30,7 @@ export type RefusalName =
   | "socket_not_inheritable"
   | "internal_error"
   | "live_timeout"
+  | "no_listeners"
   | "no_other_slot"
   | "probation_failed"
   | "push_busy"

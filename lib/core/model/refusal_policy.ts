@@ -56,6 +56,7 @@ const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
   bootstrap_missing: FAILED,
   bootstrap_unreadable: FAILED,
   hot_restart_version_differs: FAILED,
+  no_listeners: FAILED,
   socket_not_inheritable: FAILED,
   probation_failed: FAILED,
   resource_invalid: FAILED,

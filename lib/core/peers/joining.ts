@@ -238,7 +238,10 @@ function adoptSettingsAndPreflight(b: StepBuilder, phase: Joining, seen: PeerObs
   // Trust the configuration fingerprint in owner.json only if the admin endpoint confirms that this epoch is serving.
   const proven = decideJoin(seen)?.by === "admin" && owner?.epoch === identity?.epoch ? owner?.proof : undefined;
   const force = phase.takeover?.handoff.force || undefined;
-  b.addEffects({ kind: "preflight", attempt, plan, depth: "full", joining: true, force, hotRestartVersion, proven });
+  const served = findServedBootstrap(b, seen);
+  const replaces = served === undefined ? b.state.start?.lastGood : { ...toInputs(plan), bootstrap: served };
+  const request = { plan, depth: "full", joining: true, force, hotRestartVersion, proven, replaces } as const;
+  b.addEffects({ kind: "preflight", attempt, ...request });
 }
 
 /** Returns the bootstrap that has served here before, if this start is to continue with that instead of the file. */

@@ -43,6 +43,7 @@ const coreRefusals: Readonly<Record<RefusalName, true>> = {
   hot_restart_version_differs: true,
   internal_error: true,
   live_timeout: true,
+  no_listeners: true,
   socket_not_inheritable: true,
   no_other_slot: true,
   not_terminated: true,

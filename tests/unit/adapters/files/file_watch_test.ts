@@ -1,5 +1,6 @@
 import assert, { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { sha256 } from "../../../../lib/base/content.ts";
+import { readAndHashFile, sha256 } from "../../../../lib/base/content.ts";
+import { readConfigFile } from "../../../../lib/config/file/file.ts";
 import { BinaryDigests } from "../../../../lib/adapters/files/binary_digests.ts";
 import { ContentWatch, type ContentWatchOptions } from "../../../../lib/adapters/files/file_watch.ts";
 import { watchDirectories } from "../../../../lib/adapters/system/inotify.ts";
@@ -171,6 +172,33 @@ Deno.test("a file watch does not report the brief truncation when an editor save
   Deno.writeTextFileSync(watched.path, "two");
   await watched.waitForContent("two");
   deepStrictEqual(watched.reports.map(({ kind }) => kind), ["usable", "usable"]);
+});
+
+Deno.test("a read of a watched file waits for its writer's close, or for a rename", async () => {
+  await using dir = tempDir();
+  using watched = new WatchRecorder(dir.write("envoy.yaml", "one"));
+  await watched.waitForContent("one");
+  for (const end of ["close", "rename"]) {
+    using file = Deno.openSync(watched.path, { write: true, truncate: true });
+    file.writeSync(new TextEncoder().encode("a "));
+    const reads = [readAndHashFile(watched.path), readConfigFile(watched.path)];
+    // Reads that did not wait would have finished before these.
+    for (let i = 0; i < 10; i++) await Deno.readFile(watched.path);
+    if (end === "rename") replaceByRename(dir, "envoy.yaml", "a rename");
+    file.writeSync(new TextEncoder().encode("close"));
+    if (end === "close") file.close();
+    for (const read of await Promise.all(reads)) strictEqual("digest" in read && read.digest, sha256(`a ${end}`));
+    await watched.waitForContent(`a ${end}`);
+  }
+  strictEqual(watched.reports.length, 3);
+});
+
+Deno.test("a write event without a close does not hold up unchanged content", async () => {
+  await using dir = tempDir();
+  using watched = new WatchRecorder(dir.write("envoy.yaml", "one"));
+  await watched.waitForContent("one");
+  assert(new Deno.Command("touch", { args: ["-m", "-c", watched.path] }).outputSync().success);
+  strictEqual((await readAndHashFile(watched.path)).kind, "read");
 });
 
 Deno.test("a file watch survives its directory being removed, recreated or replaced", async () => {
