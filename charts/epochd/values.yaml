@@ -42,6 +42,8 @@ settings:
   # drain on every node.
   # parent_shutdown_time: 54s
   max_draining_epochs: 3
+  # Hot restart when a file that the bootstrap names changes, such as a certificate from a Secret.
+  watch_files: true
   # How long each change is on probation. The operator waits this long on every node before it moves on.
   # probation: 60s
   # What rolls a change back during its probation: never, crash, or errors, which includes crash.
@@ -149,7 +151,7 @@ rollout:
   minReadySeconds: 0
   # How an edit of envoy.bootstrap or settings is applied.
   # hotRestart: in place, in all pods at about the same time (settings.jitter spreads them out).
-  # roll: by replacing the pods node by node, with file watching off. Cannot be used with existingConfigMap.
+  # roll: by replacing the pods node by node, with watch_config off. Cannot be used with existingConfigMap.
   onConfigChange: hotRestart
 
 validation:
@@ -281,7 +283,7 @@ affinity: {}
 priorityClassName: ""
 extraEnv: []
 # Secrets and ConfigMaps to mount as directories, for example {secret: edge-certs, path: /etc/certs}. Envoy reloads
-# files that it reads through SDS or watched_directory. Other files take effect at the next hot restart.
+# files that it reads through SDS or watched_directory. Other files are applied by settings.watch_files.
 mounts: []
 extraVolumes: []
 extraVolumeMounts: []

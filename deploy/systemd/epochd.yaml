@@ -4,6 +4,8 @@ services:
     envoy_path: /usr/local/bin/envoy
     envoy_config: /etc/envoy/envoy.yaml
     watch_binary: true
+    # Applies a renewed certificate, and any other file that the bootstrap names.
+    watch_files: true
     # After a crash, new connections wait for the next Envoy. A change that crashes during its probation is undone.
     on_crash: restart
     rollback_on: crash

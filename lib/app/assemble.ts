@@ -15,7 +15,7 @@ import { buildEpochFlags, type EpochFlags } from "../adapters/bootstrap/argv.ts"
 import type { EnvoyChecks } from "../adapters/preflight/checks.ts";
 import { EnvoyStats } from "../adapters/stats/envoy_stats.ts";
 import { readPidScope } from "../adapters/processes/process_identity.ts";
-import { EnvoyPreflight } from "../adapters/preflight/preflight.ts";
+import { EnvoyPreflight, type EnvoyPreflightOptions } from "../adapters/preflight/preflight.ts";
 import { EnvoyProcesses } from "../adapters/processes/child_process.ts";
 import { SharedPodState } from "../adapters/peers/shared_state.ts";
 import { FileReadyMarker } from "../adapters/files/ready_marker.ts";
@@ -55,6 +55,7 @@ export interface AssemblyOptions
   readonly self: SupervisorIdentity;
   /** Shared by all services, so that each binary is checked only once. */
   readonly checks: EnvoyChecks;
+  readonly watchFiles: EnvoyPreflightOptions["watchFiles"];
 }
 
 /** The adapters of one service. Creating them starts nothing. */
@@ -170,6 +171,7 @@ export class ServiceAdapters {
         if (digest !== unparsedDigest) emit({ kind: "bootstrap_unparsed", path: this.config.envoyConfig, problem });
         unparsedDigest = digest;
       },
+      watchFiles: this.options.watchFiles,
       finder,
       snapshots,
       checks,

@@ -303,6 +303,7 @@ export class Services implements RunningServices {
         this.log.supervisor(fact);
       },
       checks: this.#checks,
+      watchFiles: (plan, files) => this.#entries.get(name)?.watches.onPreflight(plan, files),
       journal: this.getJournal(config.stateDir),
       history: this.getJournal(),
       listInUse: (input) => listContentInUse(this.#entries.get(name)?.service.state ?? initialState, input),

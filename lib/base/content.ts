@@ -43,6 +43,21 @@ async function readAndHashNow(path: string, maxBytes: number): Promise<FileConte
   }
 }
 
+/** Like {@link readAndHashFile}, for a file that may be too large to hold in memory. An empty file is usable. */
+export async function hashFile(path: string): Promise<{ readonly digest: string } | { readonly problem: string }> {
+  const read = async () => {
+    const problem = explainWhyUnreadable(await Deno.stat(path), 4 * MAX_BYTES);
+    if (problem !== undefined) throw new Error(problem);
+    using file = await Deno.open(path);
+    const [hash, buffer] = [createHash("sha256"), new Uint8Array(65_536)];
+    for (let count; (count = await file.read(buffer)) !== null;) hash.update(buffer.subarray(0, count));
+    return { digest: hash.digest("hex") };
+  };
+  const toProblem = (text: string) => ({ problem: `read ${path}: ${text}` });
+  return await readWhenWritten(path, () => read().catch((error) => toProblem(describeError(error)))) ??
+    toProblem(STILL_OPEN);
+}
+
 /**
  * Synchronously reads a regular file of at most `maxBytes` as UTF-8. Other file types are rejected, because a FIFO
  * would block and /dev/zero never ends.
@@ -93,6 +108,17 @@ export function sha256(content: Uint8Array | string): string {
  */
 export function buildStatKey(info: Deno.FileInfo): string {
   return [info.dev, info.ino, info.mode, info.size, info.mtime?.getTime(), info.ctime?.getTime()].join("-");
+}
+
+/** Returns a string that is equal for all paths that lead to the same file, or undefined if the path leads to none. */
+export function identifyFile(path: string): string | undefined {
+  try {
+    // An inode number is reused as soon as it is free.
+    const { dev, ino, birthtime } = Deno.statSync(path);
+    return [dev, ino, birthtime?.getTime()].join("-");
+  } catch {
+    return undefined;
+  }
 }
 
 /** Returns a string that changes whenever one of the files is modified, created or removed. */

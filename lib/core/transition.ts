@@ -58,13 +58,8 @@ import {
   queueTakeover,
   requeueUnansweredTakeovers,
 } from "./coordination/desired_slot.ts";
-import {
-  observeFiles,
-  onContentRead,
-  onDebounceElapsed,
-  onReferencedFileChanged,
-  setWatchMode,
-} from "./desired/files.ts";
+import { observeFiles, onContentRead, onDebounceElapsed, setWatchMode } from "./desired/files.ts";
+import { clearReferencedFile, onReferencedFileChanged } from "./desired/referenced_files.ts";
 import { acceptObservedInputs, onRequest, reportRolledBackInputs } from "./desired/requests.ts";
 import { giveUpHopelessRollback, restoreLastGood } from "./probation/rollback.ts";
 import { onPlanChecked, onRetryDue } from "./desired/retry.ts";
@@ -140,7 +135,9 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
     case "content":
       return onContentRead(b, event.subject, event.content, event.jitter);
     case "referenced_file_changed":
-      return onReferencedFileChanged(b, event.path, event.jitter);
+      return onReferencedFileChanged(b, event);
+    case "referenced_file_cleared":
+      return clearReferencedFile(b, event.path);
     case "plan_checked":
       return onPlanChecked(b, event.plan, event.refusal);
     case "watch":

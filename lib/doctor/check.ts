@@ -33,6 +33,7 @@ export interface CheckedService {
     readonly epochs: readonly EpochStatus[];
     readonly draining?: ServiceStatus["draining"];
     readonly loaded?: ServiceStatus["loaded"];
+    readonly sync?: ServiceStatus["sync"];
     /** The files whose content was rolled back. */
     readonly rolledBackFiles?: readonly string[];
   };

@@ -40,6 +40,15 @@ export function checkDrainAndShutdownTimeouts({ config, inPod }: CheckedService)
   return [ok(`drain_time ${drain} < parent_shutdown_time ${parent}, ${grace}`)];
 }
 
+/** Warns if a change is pending, was refused or is failing. */
+export function checkSyncStatus({ supervisor }: CheckedService): readonly CheckResult[] {
+  const { state, why } = supervisor?.sync ?? {};
+  if (why === undefined || state === "rolled_back") return [];
+  return [
+    warn(why, state === "failing" ? "run `epochd rollback`" : "once the files are correct, run `epochd restart`"),
+  ];
+}
+
 /** Warns if a file differs from what runs, because its content was rolled back. */
 export function checkRolledBackFiles({ supervisor }: CheckedService): readonly CheckResult[] {
   return (supervisor?.rolledBackFiles ?? []).map((path) =>

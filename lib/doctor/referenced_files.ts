@@ -1,4 +1,4 @@
-import { findReferencedFiles, type ReferencedFile } from "../adapters/bootstrap/referenced_files.ts";
+import { addNestedFiles, type ReferencedFile } from "../adapters/bootstrap/referenced_files.ts";
 import { parseBootstrap } from "../adapters/preflight/bootstrap.ts";
 import { readTextSync } from "../base/content.ts";
 import { findFlagValue } from "../config/rules/envoy_args.ts";
@@ -12,18 +12,19 @@ import { type CheckedService, type CheckResult, ok, unknown, warn } from "./chec
 export function checkReferencedFilesAreReloaded({ config }: CheckedService): readonly CheckResult[] {
   const { envoyConfig, envoyArgs, watchFiles } = config;
   const configYaml = findFlagValue(envoyArgs, "--config-yaml");
-  if (parseBootstrap(readTextSync(envoyConfig), envoyConfig, configYaml).kind === "unparsed") {
+  const parsed = parseBootstrap(readTextSync(envoyConfig), envoyConfig, configYaml);
+  if (parsed.kind === "unparsed") {
     return [unknown("epochd cannot parse the bootstrap, so the files that it refers to are unknown")];
   }
-  const files = findReferencedFiles(envoyConfig, configYaml);
+  const files = addNestedFiles(parsed.namedFiles);
   if (files.length === 0) return [ok("the bootstrap refers to no files")];
   if (watchFiles) {
     return [
       ok(`epochd watches ${formatCount(files.length, "file")} and hot restarts for changes that Envoy does not reload`),
     ];
   }
-  const once = files.filter(({ readAgain }) => readAgain === "never");
-  const symlinks = files.filter(({ path, readAgain }) => readAgain === "moved_over" && isSymlink(path));
+  const once = files.filter(({ reloadedOn }) => reloadedOn === undefined);
+  const symlinks = files.filter(({ path, reloadedOn }) => reloadedOn?.name !== undefined && isSymlink(path));
   const others = files.filter((file) => !once.includes(file) && !symlinks.includes(file));
   return [
     ...(once.length === 0 ? [] : [

@@ -16,7 +16,12 @@ import { checkReferencedFilesAreReloaded } from "./referenced_files.ts";
 import { checkPreflight } from "./preflight.ts";
 import { checkSharedMemorySegment, checkShmDir } from "./shared_memory.ts";
 import { checkRelayInstalled } from "./relay.ts";
-import { checkBinaryCanBeRestored, checkDrainAndShutdownTimeouts, checkRolledBackFiles } from "./lifecycle.ts";
+import {
+  checkBinaryCanBeRestored,
+  checkDrainAndShutdownTimeouts,
+  checkRolledBackFiles,
+  checkSyncStatus,
+} from "./lifecycle.ts";
 import { checkPidLimitFitsTwoEnvoys, checkWorkerCount } from "./workers.ts";
 import { describeError } from "../base/errors.ts";
 
@@ -43,6 +48,7 @@ const checks: Readonly<Record<string, Check>> = {
   listener_ports: checkListenerPortsAreFixed,
   watchdog: checkListenersAreWatched,
   named_files: checkReferencedFilesAreReloaded,
+  sync: checkSyncStatus,
   rolled_back: checkRolledBackFiles,
   binary_dir: checkBinaryCanBeRestored,
   state_dir: checkStateDir,

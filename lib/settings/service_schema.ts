@@ -94,7 +94,7 @@ export const serviceFields = {
   }),
   watch_files: defineField(z.prefault(boolean(), false), {
     description:
-      "Hot restart when a file referenced by the bootstrap changes, such as a certificate, unless Envoy reloads that file itself",
+      "Hot restart when a file referenced by the bootstrap changes, such as a certificate, unless Envoy reloads that file itself. If off, such a change makes the sync status pending",
     group: "File watching",
     lifecycle: "dynamic",
   }),

@@ -10,6 +10,7 @@ import { currentServingEpoch } from "../../lib/core/envoys/running.ts";
 import { DEFAULTS } from "../transcripts/settings.ts";
 import { property } from "./check.ts";
 import { SupervisorSimulation } from "./world/world.ts";
+import { buildFileChange } from "../transcripts/script.ts";
 
 const SETTINGS = { ...DEFAULTS, probationMs: 5_000, drainTimeMs: 1_000, parentShutdownTimeMs: 2_000, retryLimit: 0 };
 
@@ -39,7 +40,7 @@ property(
       if (action === "edit") world.editFile("bootstrap", edited = digest, "good");
       else if (action === "approve") approveOnly(digest);
       else if (action === "setting") world.changeFlags(`r${at}`);
-      else world.submitEvent({ kind: "referenced_file_changed", path: "/cert.pem", jitter: 0 });
+      else world.submitEvent(buildFileChange("/cert.pem", "old", "new"));
       world.runFor(afterMs);
       for (const { plan } of world.envoys.all) assert.ok(everApproved.has(plan.bootstrap), plan.bootstrap);
     }

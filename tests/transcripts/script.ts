@@ -19,6 +19,13 @@ import { baselineOf, trafficOf } from "./traffic.ts";
 import { type Content, desiredPlan, encodeFlags, toInputs, type WatchedFile } from "../../lib/core/model/inputs.ts";
 import type { FilesRead, RequestedChange, SavedPlans } from "../../lib/core/model/desired.ts";
 
+/** Returns the change of a referenced file from one digest to another. `missing` stands for an unusable file. */
+export function buildFileChange(path: string, from: string, to: string, jitter = 0): EventData {
+  const toContent = (digest: string): Content =>
+    digest === "missing" ? { kind: "unusable", problem: `${path} is missing` } : { kind: "usable", digest };
+  return { kind: "referenced_file_changed", path, before: toContent(from), content: toContent(to), jitter };
+}
+
 /** Returns the plan `BOOTSTRAP[+BINARY]`, as a preflight has passed it. */
 export function launchPlanFromName(name: string): Plan {
   const [bootstrap = "", binary = "x0"] = name.split("+");
@@ -54,7 +61,7 @@ export function privateAdminOf(epoch: number): AdminAddress {
  *     inventory ATTEMPT none | inventory ATTEMPT LISTENERS CLUSTERS [away|connected] [lds|rds=ACCEPTED/REJECTED|none[:IN_MS/OF_MS]]
  *     connections ATTEMPT none | connections ATTEMPT ACTIVE TOTAL
  *     vitals ATTEMPT listening|nowhere|unknown [STALL FOR_MS]     drained ATTEMPT ok|no
- *     content SUBJECT DIGEST | content SUBJECT unusable PROBLEM...     file PATH
+ *     content SUBJECT DIGEST | content SUBJECT unusable PROBLEM...     file PATH [FROM TO | cleared]
  *     sample ATTEMPT none | sample ATTEMPT REQUESTS FAILED [WAITING [asked MS ago]]   totals since the epoch started
  *     polled [busy|OBSERVED...] [short_of_memory]      a poll of the draining epochs; `busy`: each has a connection
  *     terminate EPOCH                     udp_listeners yes|no|unknown
@@ -220,7 +227,9 @@ export function parseEvent(line: string, nowMs: number, state: State): EventData
     case "watch":
       return { kind: "watch", subject: args[0] as WatchedFile, mode: args[1] as "polling", why: rest(2) };
     case "file":
-      return { kind: "referenced_file_changed", path: args[0] ?? "", jitter: 0.5 };
+      return args[1] === "cleared"
+        ? { kind: "referenced_file_cleared", path: args[0]! }
+        : buildFileChange(args[0]!, args[1] ?? "old", args[2] ?? "new", 0.5);
     case "content": {
       const content: Content = args[1] === "unusable"
         ? { kind: "unusable", problem: rest(2) }

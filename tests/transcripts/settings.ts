@@ -10,10 +10,11 @@ const defaultConfig = toServiceConfig(
   serviceSchema.parse({ envoy_config: "/etc/envoy/envoy.yaml" }),
 );
 
-/** epochd's default settings when it runs in a pod, but with a watched binary, fewer crashes and a longer backoff. */
+/** epochd's default settings when it runs in a pod, but with all files watched, fewer crashes and a longer backoff. */
 export const DEFAULTS: Settings = {
   ...toCoreSettings(defaultConfig, true),
   watchBinary: true,
+  watchFiles: true,
   crashBudget: 3,
   retryBackoffMs: 5_000,
 };

@@ -3,6 +3,7 @@ services:
     envoy_path: /usr/local/bin/envoy
     envoy_config: /etc/envoy/envoy.yaml
     base_id: 1
+    watch_files: true
     # Short, because a surge rollout waits for the drain on every node.
     parent_shutdown_time: 20s
     grace_period: 60s

@@ -3,6 +3,7 @@ services:
     envoy_path: /usr/local/bin/envoy
     envoy_config: /etc/envoy/envoy.yaml
     base_id: 1
+    watch_files: true
     # An old epoch exits when it is empty, or else a few seconds before this time is over.
     grace_period: 60s
     ready_marker: /run/epochd/ready

@@ -1,111 +1,102 @@
-import { findFilesReferencedBy, type ReferencedFile, type ReloadTrigger } from "./referenced_files.ts";
-import { ContentWatch } from "../files/file_watch.ts";
+import { basename, dirname } from "node:path";
+import { identifyFile } from "../../base/content.ts";
+import type { Content } from "../../core/model/inputs.ts";
+import { ContentWatch, type FileEvent, type FileWatch } from "../files/file_watch.ts";
+import { addNestedFiles, readNamedFiles, type ReferencedFile } from "./referenced_files.ts";
 
 export interface NamedFilesOptions {
   readonly pollMs?: number;
-  /** Called with the full list of watched files whenever that list changes. */
+  /** Called with the full list of watched files whenever that list changes, once all of them have been read. */
   readonly onWatchListChange: (paths: readonly string[]) => void;
-  readonly onFileChange: (path: string) => void;
+  /** Called for a change that Envoy is not known to reload. */
+  readonly onFileChange: (path: string, before: Content, content: Content) => void;
+  /** Called when a file's earlier changes no longer matter, because Envoy has reloaded it or nothing refers to it. */
+  readonly onFileCleared: (path: string) => void;
 }
 
-/**
- * Watches the files that the bootstrap refers to, directly or through xDS resource files, and reports the changes that
- * Envoy would not reload by itself.
- */
+interface Entry {
+  readonly watch: FileWatch;
+  reloadedOn?: ReferencedFile["reloadedOn"];
+  /** The directory that `reloadedOn` led to when Envoy began to watch it. */
+  directoryId?: string;
+  content?: Content;
+}
+
+/** Watches the files that bootstraps refer to, directly or through xDS resource files. */
 export class NamedFilesWatch {
-  readonly #watches = new Map<string, () => void>();
-  /** Files whose initial content has been read, so that changes to them can be detected. */
-  readonly #known = new Set<string>();
-  #reportedList = "";
-  #texts: readonly string[] = [];
+  readonly #entries = new Map<string, Entry>();
+  /** What each xDS file names, until it changes. */
+  readonly #nested = new Map<string, readonly ReferencedFile[]>();
   readonly #watch: ContentWatch;
+  #named: readonly ReferencedFile[] = [];
+  #reportedList = "";
 
   constructor(private readonly options: NamedFilesOptions) {
-    this.#watch = new ContentWatch({ pollMs: options.pollMs });
+    this.#watch = new ContentWatch({ pollMs: options.pollMs, isStreamed: true });
   }
 
-  /** Watches the files that these bootstraps and values of `--config-yaml` refer to, instead of the earlier ones. */
-  follow(texts: readonly string[]): void {
-    // Parsing blocks the event loop for about 1 ms per kilobyte.
-    if (texts.join() === this.#texts.join()) return;
-    this.#texts = texts;
-    this.#updateWatches();
-  }
-
-  close(): void {
-    for (const close of this.#watches.values()) close();
-    this.#watches.clear();
-  }
-
-  #updateWatches(): void {
-    const named = new Map(findFilesReferencedBy(this.#texts).map((file) => [file.path, file]));
-    for (const [path, close] of this.#watches) {
-      if (named.has(path)) continue;
-      close();
-      this.#watches.delete(path);
-      this.#known.delete(path);
+  /** Watches these files and those that they refer to, instead of the earlier ones. */
+  follow(named: readonly ReferencedFile[]): void {
+    this.#named = named;
+    const files = addNestedFiles(named, (path) => {
+      if (!this.#nested.has(path)) this.#nested.set(path, readNamedFiles(path));
+      return this.#nested.get(path)!;
+    });
+    for (const path of new Set(this.#entries.keys()).difference(new Set(files.map(({ path }) => path)))) {
+      this.#entries.get(path)!.watch.close();
+      this.#entries.delete(path);
+      this.#nested.delete(path);
+      this.options.onFileCleared(path);
     }
-    for (const [path, file] of named) if (!this.#watches.has(path)) this.#watches.set(path, this.#watchFile(file));
+    for (const { path, reloadedOn } of files) {
+      const entry = this.#entries.get(path) ??
+        { watch: this.#watch.watch(path, (content, last) => this.#onContent(path, content, last)) };
+      const isSameDirectory = entry.reloadedOn?.directory === reloadedOn?.directory;
+      if (!isSameDirectory) entry.directoryId = reloadedOn && identifyFile(reloadedOn.directory);
+      entry.reloadedOn = reloadedOn;
+      this.#entries.set(path, entry);
+    }
     this.#reportWatchList();
   }
 
-  #reportWatchList(): void {
-    const paths = [...this.#watches.keys()];
-    if (paths.some((path) => !this.#known.has(path)) || this.#reportedList === paths.join("\n")) return;
-    this.#reportedList = paths.join("\n");
-    this.options.onWatchListChange(paths);
-  }
-
-  #watchFile({ path, readAgain, hasResources }: ReferencedFile): () => void {
-    let before: { readonly digest: string | undefined; readonly inodes: Inodes } | undefined;
-    const { close } = this.#watch.watch(path, (content, last) => {
-      const inodes = readInodes(path);
-      const previous = before;
-      const digest = content.kind === "usable" ? content.digest : undefined;
-      // Keep the last digest while the file is missing: nothing changes for Envoy until a new file appears.
-      before = { digest: digest ?? previous?.digest, inodes };
-      if (previous === undefined) {
-        this.#known.add(path);
-        return this.#reportWatchList();
-      }
-      if (digest === undefined || digest === previous.digest) return;
-      if (hasResources) this.#updateWatches();
-      // Report the change only if Envoy will not reload the file by itself. Envoy reloads on a rename, but not on a
-      // later write in place.
-      if (last !== "moved" || !isReloadedByEnvoy(readAgain, previous.inodes, inodes)) this.options.onFileChange(path);
-    }, () => {});
-    return close;
-  }
-}
-
-/** The inode of a path's own directory entry, which may be a symlink, and the inode of the file that it resolves to. */
-interface Inodes {
-  readonly entry: number | undefined;
-  readonly file: number | undefined;
-}
-
-function readInodes(path: string): Inodes {
-  const inode = (stat: (path: string) => Deno.FileInfo) => {
-    try {
-      return stat(path).ino ?? undefined;
-    } catch {
-      return undefined;
+  /** Call this when another Envoy serves. It has resolved the directories that it watches again. */
+  onNewEpoch(): void {
+    for (const entry of this.#entries.values()) {
+      entry.directoryId = entry.reloadedOn && identifyFile(entry.reloadedOn.directory);
     }
-  };
-  return { entry: inode(Deno.lstatSync), file: inode(Deno.statSync) };
+  }
+
+  /** Resolves once every change so far has been reported. */
+  async poll(): Promise<void> {
+    await Promise.all(this.#entries.values().map(({ watch }) => watch.poll()));
+  }
+
+  close(): void {
+    for (const { watch } of this.#entries.values()) watch.close();
+    this.#entries.clear();
+  }
+
+  #onContent(path: string, content: Content, last: FileEvent | undefined): void {
+    const entry = this.#entries.get(path)!;
+    const before = entry.content;
+    entry.content = content;
+    if (before === undefined) return this.#reportWatchList();
+    if (content.kind === "usable" && this.#nested.delete(path)) this.follow(this.#named);
+    if (content.kind === "usable" && isReloadedBy(entry, last)) this.options.onFileCleared(path);
+    else this.options.onFileChange(path, before, content);
+  }
+
+  #reportWatchList(): void {
+    if (this.#entries.values().some(({ content }) => content === undefined)) return;
+    const paths = [...this.#entries.keys()];
+    if (this.#reportedList !== paths.join("\n")) this.options.onWatchListChange(paths);
+    this.#reportedList = paths.join("\n");
+  }
 }
 
-/**
- * Returns whether Envoy reloads the file by itself after this change. Envoy reacts only to moves, not to edits in
- * place.
- */
-function isReloadedByEnvoy(reloadTrigger: ReloadTrigger, oldInodes: Inodes, newInodes: Inodes): boolean {
-  switch (reloadTrigger) {
-    case "never":
-      return false;
-    case "moved_over":
-      return oldInodes.entry !== newInodes.entry;
-    case "moved_near":
-      return oldInodes.file !== newInodes.file;
-  }
+/** Whether Envoy's own watch has received the event that brought the file's content. */
+function isReloadedBy({ reloadedOn, directoryId }: Entry, event: FileEvent | undefined): boolean {
+  if (directoryId === undefined || event?.change !== "moved") return false;
+  const name = basename(event.path);
+  return identifyFile(dirname(event.path)) === directoryId && (reloadedOn?.name ?? name) === name;
 }

@@ -4,107 +4,144 @@
  * @module
  */
 
+import { globSync } from "node:fs";
+import { basename, dirname } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import { readTextSync } from "../../base/content.ts";
 import { resolveFromStartDirectory } from "../../base/start_directory.ts";
-import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../../base/proto_json.ts";
-import { parseBootstrapYaml } from "./bootstrap_yaml.ts";
-import { getConfigSourcePath } from "./resource_files.ts";
+import { asJsonObject, getProtoField, type JsonObject } from "../../base/proto_json.ts";
+import { canHaveFileSource, getConfigSourcePath, parseConfigFile } from "./resource_files.ts";
 
-/**
- * When Envoy reloads a file by itself, as measured with 1.38.3 and 1.40.0. It never notices an edit in place.
- * - `moved_over`: when another file is renamed over it.
- * - `moved_near`: also when kubelet swaps the `..data` link in the file's directory.
- */
-export type ReloadTrigger = "never" | "moved_over" | "moved_near";
-
-/** A file that a bootstrap refers to, directly or through a file-based xDS resource. */
+/** A file that a bootstrap refers to, directly or through a file-based xDS resource. Paths are absolute. */
 export interface ReferencedFile {
   readonly path: string;
-  readonly readAgain: ReloadTrigger;
+  /**
+   * Envoy reloads the file when something is renamed into this directory, under `name` if that is set (1.38.3 to
+   * 1.40.2). It resolves the directory only once. Absent if Envoy is not known to reload the file.
+   */
+  readonly reloadedOn?: { readonly directory: string; readonly name?: string };
   /** Whether the file holds xDS resources (such as LDS, CDS or SDS), which may refer to further files. */
   readonly hasResources: boolean;
 }
 
-/** Bootstrap fields, in snake_case, whose value is the path of a file that Envoy reads once. */
-export const INPUT_FILE_FIELDS: readonly string[] = [
-  "filename",
-  "file_path",
-  "plugin_path",
-  "dso_path",
-  "library_path",
-  "local_rate_limit_path",
-];
-/** Bootstrap fields whose paths are not input files: sockets, files that Envoy writes, and watched directories. */
-const NON_INPUT_FIELDS = new Set(["access_log", "admin", "pipe", "stats_sinks", "watched_directory"]);
-
 /**
- * Lists the files referenced by the bootstrap, by `--config-yaml`, and by the xDS files that those refer to. Paths are
- * absolute. Files that cannot be read or parsed contribute no further references.
+ * The string fields that name an input file: those in the API of Envoy 1.40.2, then those of extensions outside it. It
+ * is a list and not a guess, because a watch on a file that Envoy writes would cause handoffs without end.
  */
-export function findReferencedFiles(bootstrapPath: string, configYaml = ""): readonly ReferencedFile[] {
-  return findFilesReferencedBy([readTextOrEmpty(bootstrapPath), configYaml]);
+const INPUT_FIELD = new RegExp(
+  "filename|proto_?descriptor|access_?token_?file|library|package_?c?paths|" +
+    "(?:descriptor|bpf_?program|(?:anon|asn|city|country|isp)_?db|library|plugin|dso|file|local_?rate_?limit)_?path",
+  "i",
+);
+const WHOLE_INPUT_FIELD = new RegExp(`^(?:${INPUT_FIELD.source})$`);
+/** Fields whose keys are the user's own. */
+const FREE_FORM_FIELD = /^(?:node|filter_metadata|static_layer|(?:typed_)?json_format)$/;
+/** Extensions whose `filename` holds state that changes while Envoy runs. */
+const STATE_FILE_TYPE = /\.(?:FileBasedKeyValueStoreConfig|InjectedResourceConfig)$/;
+/** The files of an SDS secret that Envoy watches. Session ticket keys, an OCSP staple and PKCS #12 are not among them. */
+const WATCHED_IN_SECRET = /^(?:certificate_chain|private_key|trusted_ca|crl|secret)$/;
+/** The data sources, as `parent.field`, whose own `watched_directory` has an effect. A static certificate's has none. */
+const RELOADABLE_SOURCE = /^direct_response\.body$|\.(?:trust_bundles|(?:web_identity_token|credentials)_data_source)$/;
+
+/** A message, and the field of its parent that holds it. */
+interface Node {
+  readonly message: JsonObject;
+  readonly field: string;
+  readonly parent?: Node;
 }
 
-/** Like {@link findReferencedFiles}, for the texts of bootstraps and values of `--config-yaml`. */
-export function findFilesReferencedBy(texts: readonly string[]): readonly ReferencedFile[] {
-  const found = new Map<string, ReferencedFile>();
-  const resources: string[] = [];
-  const addFiles = (tree: unknown, isSdsSecret: boolean) => {
-    for (const file of collectReferencedFiles(tree, isSdsSecret, new Set())) {
-      const path = resolveFromStartDirectory(file.path);
-      if (found.has(path)) continue;
-      found.set(path, { ...file, path });
-      if (file.hasResources) resources.push(path);
-    }
+/** Lists the files that parsed bootstraps or xDS files name themselves. */
+export function listNamedFiles(trees: readonly (JsonObject | undefined)[]): readonly ReferencedFile[] {
+  const found: ReferencedFile[] = [];
+  const seen = new Set<unknown>();
+  const visit = (value: unknown, field: string, parent?: Node): void => {
+    if (typeof value !== "object" || value === null || FREE_FORM_FIELD.test(field)) return;
+    const message = asJsonObject(value);
+    if (STATE_FILE_TYPE.test(String(getProtoField(message, "type_url") ?? message?.["@type"]))) return;
+    const node = message && { message, field, parent };
+    if (node !== undefined) found.push(...listOwnFiles(node));
+    // Nested YAML aliases would take exponential time.
+    if (seen.has(value)) return;
+    seen.add(value);
+    for (const [key, inner] of Object.entries(value)) visit(inner, node ? toSnakeCase(key) : field, node ?? parent);
   };
-  for (const text of texts) addFiles(parseYamlIfItMentionsFiles(text), false);
-  for (const path of resources) {
-    for (
-      const resource of asObjectList(getProtoField(parseYamlIfItMentionsFiles(readTextOrEmpty(path)), "resources"))
-    ) {
-      const of = asJsonObject(getProtoField(resource, "resource")) ?? resource;
-      addFiles(of, String(of["@type"]).endsWith(".Secret"));
+  visit(trees, "");
+  return mergeByPath(found);
+}
+
+/** Adds the files that the xDS files among `named` refer to, at any depth. */
+export function addNestedFiles(named: readonly ReferencedFile[], read = readNamedFiles): readonly ReferencedFile[] {
+  const [found, opened] = [[...named], new Set<string>()];
+  for (const { path, hasResources } of found) {
+    if (!hasResources || opened.has(path)) continue;
+    opened.add(path);
+    found.push(...read(path));
+  }
+  return mergeByPath(found);
+}
+
+/** Lists the files that an xDS file names. One that cannot be read or parsed names none, and a preflight reports it. */
+export function readNamedFiles(path: string): readonly ReferencedFile[] {
+  try {
+    const text = readTextSync(path);
+    // Parsing blocks the event loop for about 1 ms per kilobyte, and endpoints can change every second.
+    const mayNameFiles = INPUT_FIELD.test(text) || /dynamic_?module/i.test(text) || canHaveFileSource(text);
+    return mayNameFiles ? listNamedFiles([parseConfigFile(text, path)]) : [];
+  } catch {
+    return [];
+  }
+}
+
+function* listOwnFiles(node: Node): Generator<ReferencedFile> {
+  const { message, field } = node;
+  const source = getConfigSourcePath(field, message);
+  if (source !== undefined && field !== "path_config_source") {
+    const path = resolveFromStartDirectory(source);
+    const watched = getWatchedDirectory(asJsonObject(getProtoField(message, "path_config_source")));
+    yield { path, reloadedOn: watched ?? { directory: dirname(path), name: basename(path) }, hasResources: true };
+  }
+  if (field === "dynamic_module_config" && typeof message.name === "string") {
+    const directory = Deno.env.get("ENVOY_DYNAMIC_MODULES_SEARCH_PATH") ?? ".";
+    yield { path: resolveFromStartDirectory(`${directory}/lib${message.name}.so`), hasResources: false };
+  }
+  for (const [key, value] of Object.entries(message)) {
+    if (!WHOLE_INPUT_FIELD.test(key.toLowerCase())) continue;
+    for (const written of [value].flat()) {
+      if (typeof written !== "string" || written === "") continue;
+      const path = resolveFromStartDirectory(written);
+      if (key.startsWith("package")) yield* listLuaModules(path);
+      else yield { path, reloadedOn: findReloadTrigger(node, path), hasResources: false };
     }
   }
-  return [...found.values()];
 }
 
-function* collectReferencedFiles(value: unknown, isSdsSecret: boolean, seen: Set<unknown>): Generator<ReferencedFile> {
-  if (typeof value !== "object" || value === null || seen.has(value)) return;
-  seen.add(value);
-  if (Array.isArray(value)) {
-    for (const item of value) yield* collectReferencedFiles(item, isSdsSecret, seen);
-    return;
-  }
-  const isWatched = getProtoField(value as JsonObject, "watched_directory") !== undefined;
-  for (const [key, inner] of Object.entries(value)) {
-    const name = key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
-    if (NON_INPUT_FIELDS.has(name)) continue;
-    const path = getConfigSourcePath(key, inner);
-    if (path !== undefined) {
-      const source = asJsonObject(getProtoField(asJsonObject(inner), "path_config_source"));
-      const hasWatchedDirectory = getProtoField(source, "watched_directory") !== undefined;
-      yield { path, readAgain: hasWatchedDirectory ? "moved_near" : "moved_over", hasResources: true };
-    } else if (typeof inner === "string" && INPUT_FILE_FIELDS.includes(name)) {
-      if (inner !== "") {
-        yield { path: inner, readAgain: isSdsSecret || isWatched ? "moved_near" : "never", hasResources: false };
-      }
-    } else yield* collectReferencedFiles(inner, isSdsSecret, seen);
-  }
+/** Lists the modules `a` and `a.b` that exist for a search pattern such as `/etc/envoy/?.lua`. */
+function listLuaModules(pattern: string): readonly ReferencedFile[] {
+  return globSync(["*", "*/*"].map((name) => pattern.replaceAll("?", name))).sort()
+    .map((path) => ({ path, hasResources: false }));
 }
 
-function parseYamlIfItMentionsFiles(text: string): JsonObject | undefined {
-  // Avoid parsing if possible: it blocks the event loop for about 1 ms per kilobyte.
-  if (!/file_?name|_?path|resources/i.test(text)) return undefined;
-  const parsed = parseBootstrapYaml(text);
-  return parsed.kind === "read" ? asJsonObject(parsed.value) : undefined;
+function findReloadTrigger({ message, field, parent }: Node, path: string): ReferencedFile["reloadedOn"] {
+  if (RELOADABLE_SOURCE.test(`${parent?.field}.${field}`)) return getWatchedDirectory(message);
+  const isSds = String(parent?.parent?.message["@type"]).endsWith(".Secret");
+  if (!isSds || !WATCHED_IN_SECRET.test(field)) return undefined;
+  return getWatchedDirectory(parent?.message) ?? { directory: dirname(path) };
 }
 
-function readTextOrEmpty(path: string): string {
-  try {
-    return readTextSync(path);
-  } catch {
-    // Preflight reports unreadable files.
-    return "";
-  }
+function getWatchedDirectory(message: JsonObject | undefined): ReferencedFile["reloadedOn"] {
+  const path = asJsonObject(getProtoField(message, "watched_directory"))?.path;
+  return typeof path === "string" ? { directory: resolveFromStartDirectory(path) } : undefined;
+}
+
+/** A file with several uses counts as reloaded only if the same event reloads all of them. */
+function mergeByPath(files: readonly ReferencedFile[]): readonly ReferencedFile[] {
+  return [...Map.groupBy(files, ({ path }) => path)].map(([path, uses]) => {
+    const { reloadedOn } = uses[0]!;
+    const isSame = uses.every((use) => isDeepStrictEqual(use.reloadedOn, reloadedOn));
+    return { path, reloadedOn: isSame ? reloadedOn : undefined, hasResources: uses.some((use) => use.hasResources) };
+  });
+}
+
+function toSnakeCase(key: string): string {
+  return key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }

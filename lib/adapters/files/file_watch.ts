@@ -5,13 +5,14 @@
  */
 
 import type { WatchedContent } from "../../runtime/service/ports.ts";
-import { buildStatKey, type FileContent, readAndHashFile } from "../../base/content.ts";
+import { buildStatKey, type FileContent, hashFile, readAndHashFile } from "../../base/content.ts";
 import type { BinaryDigests, BinaryInspection } from "./binary_digests.ts";
 import { type ChangeListener, type FileChange, flushInotifyEvents, watchDirectories } from "../system/inotify.ts";
 import { isMountPoint } from "../system/mounts.ts";
 import { findWatchPoints, hasSameDirectories, type WatchPoints } from "./watch_points.ts";
 import { describeError } from "../../base/errors.ts";
 import { WriteTracker } from "../../base/open_writes.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
 import type { Content } from "../../core/model/inputs.ts";
 import type { WatchMode } from "../../core/model/desired.ts";
 
@@ -36,6 +37,11 @@ export function toContent(file: FileContent | BinaryInspection): Content {
     : { kind: "usable", digest: file.digest };
 }
 
+async function readStreamed(path: string): Promise<Content> {
+  const file = await hashFile(path);
+  return "digest" in file ? { kind: "usable", ...file } : { kind: "unusable", ...file };
+}
+
 function createExecutableReadStrategy(binaries: BinaryDigests): ReadStrategy {
   return {
     readAtEvents: false,
@@ -48,7 +54,12 @@ function createExecutableReadStrategy(binaries: BinaryDigests): ReadStrategy {
 /** Interval at which a watched file is polled, in case inotify is unavailable or misses a change. */
 export const FILE_POLL_MS = 10_000;
 
+/** How many files of one `ContentWatch` are checked at a time. Each check occupies a thread and a descriptor. */
+const MAX_CONCURRENT_CHECKS = 4;
+
 export interface ContentWatchOptions {
+  /** Hash the files without holding them in memory. `onRead` is then not called. */
+  readonly isStreamed?: boolean;
   /** Set this if the watched file is an Envoy binary. Its content is then identified through this digest cache. */
   readonly binaries?: BinaryDigests;
   /** Called with each content that is read from a small file, before that is reported. */
@@ -64,13 +75,25 @@ export interface ContentWatchOptions {
   readonly watchDirectories?: typeof watchDirectories;
 }
 
-type WatchSettings = Required<Omit<ContentWatchOptions, "binaries" | "onRead">>;
+type WatchSettings = Required<Omit<ContentWatchOptions, "binaries" | "onRead" | "isStreamed">> & {
+  readonly checks: TaskQueue;
+};
 
-/**
- * Receives a watched file's new content. `lastChange` is the latest inotify event for the path since the previous call,
- * if any.
- */
-export type ContentListener = (content: Content, lastChange?: FileChange) => void;
+/** An inotify event for a file, or for a symlink that leads to it. */
+export interface FileEvent {
+  readonly path: string;
+  readonly change: FileChange;
+}
+
+/** The watch of one file. */
+export interface FileWatch {
+  /** Checks the file now, and resolves once any change has been reported. */
+  poll(): Promise<void>;
+  close(): void;
+}
+
+/** Receives a watched file's new content. `lastChange` is the event that brought it, unless a poll has found it. */
+export type ContentListener = (content: Content, lastChange?: FileEvent) => void;
 
 /** Watches files. Each watch reports the file's digest once at the start and again whenever the content changes. */
 export class ContentWatch implements WatchedContent {
@@ -84,7 +107,7 @@ export class ContentWatch implements WatchedContent {
       return toContent(file);
     };
     this.#strategy = options.binaries === undefined
-      ? { ...smallFileStrategy, read }
+      ? { ...smallFileStrategy, read: options.isStreamed ? readStreamed : read }
       : createExecutableReadStrategy(options.binaries);
     this.#settings = withDefaults(options);
   }
@@ -92,15 +115,16 @@ export class ContentWatch implements WatchedContent {
   watch(
     path: string,
     onContentChange: ContentListener,
-    mode: (mode: WatchMode, reason: string) => void,
-  ): { close(): void } {
+    mode?: (mode: WatchMode, reason: string) => void,
+  ): FileWatch {
     const watch = new PathWatch(path, this.#strategy, this.#settings, onContentChange, mode);
-    return { close: () => watch.close() };
+    return { poll: () => watch.poll(), close: () => watch.close() };
   }
 }
 
 function withDefaults(options: ContentWatchOptions): WatchSettings {
   return {
+    checks: new TaskQueue(MAX_CONCURRENT_CHECKS),
     pollMs: options.pollMs ?? FILE_POLL_MS,
     settleMs: options.settleMs ?? 200,
     reportsRewrites: options.reportsRewrites ?? false,
@@ -135,7 +159,7 @@ export function watchText(path: string, report: (text: WatchedText) => void): Te
     else report(file.why === "empty" ? { kind: "read", text: "" } : { kind: "unusable", problem: file.problem });
     first.resolve();
   };
-  const watch = new PathWatch(path, { ...smallFileStrategy, read }, withDefaults({}), onChange, () => {});
+  const watch = new PathWatch(path, { ...smallFileStrategy, read }, withDefaults({}), onChange);
   return { first: first.promise, close: () => watch.close() };
 }
 
@@ -145,12 +169,12 @@ class PathWatch {
   #points: WatchPoints = { directories: new Map(), paths: new Set() };
   #mode: WatchMode | undefined;
   #timer: ReturnType<typeof setTimeout> | undefined;
-  #running = false;
+  #running: Promise<void> | undefined;
   /** The reason for another check, queued while the current check is running. */
   #queuedCheck: "event" | "poll" | undefined;
   #lastStat = "";
   #reported: Content | undefined;
-  #lastChange: FileChange | undefined;
+  #lastChange: FileEvent | undefined;
   #moves = 0;
   readonly #writes: WriteTracker;
 
@@ -159,11 +183,15 @@ class PathWatch {
     private readonly strategy: ReadStrategy,
     private readonly options: WatchSettings,
     private readonly report: ContentListener,
-    private readonly onModeChange: (mode: WatchMode, reason: string) => void,
+    private readonly onModeChange?: (mode: WatchMode, reason: string) => void,
   ) {
     this.#writes = new WriteTracker(path, flushInotifyEvents);
     this.#runOrQueueChangeCheck("event");
     this.#schedulePoll();
+  }
+
+  poll(): Promise<void> {
+    return this.#runOrQueueChangeCheck("poll");
   }
 
   close(): void {
@@ -189,25 +217,18 @@ class PathWatch {
    * Checks the file, one check at a time. Requests that arrive during a check are merged into one more check, so they
    * do not pile up on a hung file system.
    */
-  async #runOrQueueChangeCheck(reason: "event" | "poll"): Promise<void> {
-    if (this.#running) {
-      if (this.#queuedCheck !== "event") this.#queuedCheck = reason;
-      return;
-    }
-    this.#running = true;
-    try {
-      for (
-        let next: "event" | "poll" | undefined = reason;
-        next !== undefined && !this.#closed;
-        next = this.#queuedCheck
-      ) {
-        this.#queuedCheck = undefined;
-        await this.#updateWatches();
-        await this.#reportIfContentChanged(next);
+  #runOrQueueChangeCheck(reason: "event" | "poll"): Promise<void> {
+    if (this.#queuedCheck !== "event") this.#queuedCheck = reason;
+    return this.#running ??= this.options.checks.run(async () => {
+      try {
+        for (let next; (next = this.#queuedCheck) !== undefined && !this.#closed;) {
+          this.#queuedCheck = undefined;
+          await this.#reportIfContentChanged(next);
+        }
+      } finally {
+        this.#running = undefined;
       }
-    } finally {
-      this.#running = false;
-    }
+    });
   }
 
   /** Resolves the path's symlinks again and moves the inotify watches to the directories that it now passes through. */
@@ -221,7 +242,7 @@ class PathWatch {
     this.#writes.onWriteEnded();
     try {
       this.#watcher = this.options.watchDirectories([...points.directories.keys()], this.#onEvent);
-      const mounted = findBindMountedFile(points.paths);
+      const mounted = this.onModeChange && findBindMountedFile(points.paths);
       if (mounted === undefined) this.#setWatchMode("events", [...points.directories.keys()].join(", "));
       else this.#setWatchMode("mount", `${mounted} is mounted as a single file; mount its directory instead`);
       // A symlink may have changed between resolving the path and adding the watch, so check again.
@@ -245,12 +266,17 @@ class PathWatch {
     // An overflow may have dropped the close.
     else if (change !== undefined || path === undefined) this.#writes.onWriteEnded();
     if (change === "moved") this.#moves++;
-    if (change === "moved" || change === "created" || change === "written") this.#lastChange = change;
+    if (path && change && change !== "closed" && change !== "removed") this.#lastChange = { path, change };
     this.#runOrQueueChangeCheck("event");
   };
 
   async #reportIfContentChanged(reason: "event" | "poll"): Promise<void> {
-    const stat = await this.#readStatKey();
+    let stat = reason === "poll" ? await this.#readStatKey() : undefined;
+    // A poll of an unchanged file costs only that one call.
+    if (stat !== this.#lastStat || this.#watcher === undefined) {
+      await this.#updateWatches();
+      stat = await this.#readStatKey();
+    }
     // A read can fail for a reason outside the file, such as a lack of descriptors.
     const mayHaveChanged = reason === "event" || this.#reported?.kind === "unusable";
     if (stat === this.#lastStat && !(mayHaveChanged && this.strategy.readAtEvents)) {
@@ -279,10 +305,10 @@ class PathWatch {
     // Store the stat from before the read, so that the next check detects a change made during the read.
     const isRewritten = this.options.reportsRewrites && stat !== this.#lastStat;
     this.#lastStat = stat;
-    if (this.#reported !== undefined && isSameContent(content, this.#reported) && !isRewritten) return;
-    this.#reported = content;
     const last = this.#lastChange;
     this.#lastChange = undefined;
+    if (this.#reported !== undefined && isSameContent(content, this.#reported) && !isRewritten) return;
+    this.#reported = content;
     this.report(content, last);
   }
 
@@ -315,7 +341,7 @@ class PathWatch {
   #setWatchMode(mode: WatchMode, reason: string): void {
     if (this.#mode === mode || this.#closed) return;
     this.#mode = mode;
-    this.onModeChange(mode, reason);
+    this.onModeChange?.(mode, reason);
   }
 }
 

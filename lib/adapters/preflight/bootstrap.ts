@@ -6,7 +6,7 @@
  */
 
 import type { StaticListener } from "../../core/model/sockets.ts";
-import { INPUT_FILE_FIELDS } from "../bootstrap/referenced_files.ts";
+import { listNamedFiles, type ReferencedFile } from "../bootstrap/referenced_files.ts";
 import {
   findAdminListener,
   findStaticAddresses,
@@ -38,11 +38,12 @@ export interface BootstrapSockets {
   readonly adminLayer: number | undefined;
   /** The addresses that Envoy binds at startup. */
   readonly addresses: readonly StaticAddress[];
+  readonly namedFiles: readonly ReferencedFile[];
 }
 
 /** The result of parsing a bootstrap. */
 export type Bootstrap =
-  | ({ readonly kind: "parsed"; readonly namedFiles: readonly string[] } & BootstrapSockets)
+  | ({ readonly kind: "parsed" } & BootstrapSockets)
   /** epochd cannot read the bootstrap. That does not make it invalid, because Envoy's parsers accept more. */
   | { readonly kind: "unparsed"; readonly problem: string };
 
@@ -62,8 +63,7 @@ export function parseBootstrap(text: string, path: string, configYaml?: string):
   if (typeof file === "string") return { kind: "unparsed", problem: file };
   const extra = configYaml ? parseYamlOrJsonObject(configYaml, true) : {};
   if (typeof extra === "string") return { kind: "unparsed", problem: `--config-yaml: ${extra}` };
-  const namedFiles = [...new Set([...collectInputFiles(file), ...collectInputFiles(extra)])];
-  return { kind: "parsed", namedFiles, ...findBootstrapSockets([file, extra]) };
+  return { kind: "parsed", ...findBootstrapSockets([file, extra]) };
 }
 
 /** Finds the sockets of a bootstrap file and of the `--config-yaml` that Envoy merges over it. */
@@ -74,6 +74,7 @@ export function findBootstrapSockets(trees: readonly JsonObject[]): BootstrapSoc
     listeners: findStaticListeners(trees),
     hasStaticListeners: listStaticListeners(trees).length > 0,
     addresses: findStaticAddresses(trees),
+    namedFiles: listNamedFiles(trees),
     hasTelemetry: hasTelemetry(trees),
     canStopAccepting: canStopAccepting(trees),
     adminLayer: findAdminLayer(trees),
@@ -124,30 +125,6 @@ function parseYamlOrJsonObject(text: string, yaml: boolean): JsonObject | string
   const read = parseBootstrapYaml(text);
   if (read.kind === "refused") return `not YAML: ${maskValues(read.problem, [text])}`;
   return asJsonObject(read.value) ?? "not a YAML map";
-}
-
-/** Bootstrap fields whose value is the path of a file that Envoy reads. */
-const FILE_KEYS = new Set(
-  [...INPUT_FILE_FIELDS, "path"].flatMap((key) => [key, key.replace(/_(\w)/g, (_, letter) => letter.toUpperCase())]),
-);
-const NON_INPUT_FIELDS = new Set(["access_log", "accessLog", "admin", "pipe", "stats_sinks", "statsSinks"]);
-
-/**
- * Yields the paths of all input files in a parsed bootstrap, skipping sockets and files that Envoy writes.
- *
- * @param seen The objects already visited. Without it, nested YAML aliases could take exponential time.
- */
-export function* collectInputFiles(tree: unknown, seen = new Set<unknown>()): Generator<string> {
-  if (checkAndMarkVisited(tree, seen)) return;
-  if (Array.isArray(tree)) {
-    for (const item of tree) yield* collectInputFiles(item, seen);
-    return;
-  }
-  for (const [key, value] of Object.entries(asJsonObject(tree) ?? {})) {
-    if (NON_INPUT_FIELDS.has(key)) continue;
-    if (typeof value !== "string") yield* collectInputFiles(value, seen);
-    else if (FILE_KEYS.has(key)) yield value;
-  }
 }
 
 function checkAndMarkVisited(tree: unknown, seen: Set<unknown>): boolean {

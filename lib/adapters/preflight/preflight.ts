@@ -17,6 +17,7 @@ import { type EpochFlags, serializeEnvoyFlags } from "../bootstrap/argv.ts";
 import { findFlagValue } from "../../config/rules/envoy_args.ts";
 import type { CheckedFiles, EnvoyChecks } from "./checks.ts";
 import { checkBinaryHeader } from "../processes/child_process.ts";
+import type { ReferencedFile } from "../bootstrap/referenced_files.ts";
 import type { StaticAddress } from "../bootstrap/static_addresses.ts";
 import type { BootstrapContent, Snapshots } from "../bootstrap/snapshots.ts";
 import { toConnectableAddress } from "../bootstrap/admin_address.ts";
@@ -38,6 +39,8 @@ export interface EnvoyPreflightOptions {
   readonly addedAdminPath: string;
   /** Called when a bootstrap passes that epochd cannot parse, so that only Envoy has checked it. */
   readonly onUnparsed?: (bootstrapDigest: string, problem: string) => void;
+  /** Called with the files that a plan names. The preflight waits for it, so that they are watched before Envoy reads them. */
+  readonly watchFiles?: (plan: Inputs, files: readonly ReferencedFile[]) => Promise<void> | undefined;
   readonly finder: BinaryFinder;
   readonly snapshots: Snapshots;
   readonly checks: EnvoyChecks;
@@ -138,6 +141,7 @@ export class EnvoyPreflight implements Preflight {
     if (obstacle !== undefined) return refuse(obstacle);
     const planned = await this.#buildPlan(candidate);
     if ("name" in planned) return refuse(planned);
+    await this.options.watchFiles?.(planned.plan, planned.sockets.namedFiles);
     const result = await this.#checkPredecessor(planned) ?? await this.#checkPlan(planned);
     if ("name" in result) return refuse(result);
     if (await this.#removesAllListeners(planned)) return refuse(NO_LISTENERS);
@@ -159,7 +163,7 @@ export class EnvoyPreflight implements Preflight {
   async fingerprintReferencedFiles(plan: Inputs): Promise<string | undefined> {
     const bootstrap = this.options.snapshots.get(plan.bootstrap);
     const parsed = bootstrap && this.#parseBootstrap(bootstrap, this.options.getFlags(plan));
-    return parsed?.kind === "parsed" ? await fingerprintFileStats(parsed.namedFiles) : undefined;
+    return parsed && await fingerprintNamedFiles(parsed);
   }
 
   /** Finds the bootstrap and the binary by their digests. Content that is gone is replaced by its file, if allowed. */
@@ -217,7 +221,7 @@ export class EnvoyPreflight implements Preflight {
     const { request, bootstrap, parsed, binary, flags } = candidate;
     const snapshot = await snapshots.save(bootstrap);
     if (snapshot.kind === "failed") return refusal("snapshot_failed", snapshot.problem);
-    const referencedFiles = parsed.kind === "parsed" ? await fingerprintFileStats(parsed.namedFiles) : undefined;
+    const referencedFiles = await fingerprintNamedFiles(parsed);
     const files = referencedFiles ?? crypto.randomUUID();
     const checked = { ...binary, bootstrap: bootstrap.digest, bootstrapPath: snapshot.path };
     const sockets = await this.#findSockets(candidate, checked, files);
@@ -383,6 +387,10 @@ export class EnvoyPreflight implements Preflight {
       adminLayer: content.adminLayer,
     };
   }
+}
+
+async function fingerprintNamedFiles(parsed: Bootstrap): Promise<string | undefined> {
+  return parsed.kind === "parsed" ? await fingerprintFileStats(parsed.namedFiles.map(({ path }) => path)) : undefined;
 }
 
 /** Returns a string that stays equal while the same version of an xDS file has the same error. */

@@ -23,7 +23,7 @@ import {
 import { extractEnvoyError } from "../reasons/envoy_error.ts";
 import { createSecretMasker } from "../reasons/mask.ts";
 import type { EpochFlags } from "../bootstrap/argv.ts";
-import { collectInputFiles } from "./bootstrap.ts";
+import { listNamedFiles } from "../bootstrap/referenced_files.ts";
 import type { CheckedFiles, EnvoyChecks } from "./checks.ts";
 
 /** The result of checking the file-based xDS resources of a bootstrap. */
@@ -159,7 +159,7 @@ class ResourceCheck {
       ? [{ text: file.text, tree: bootstrap, toTextPath: toFilePath.bind(undefined, last) }]
       : [];
     // The cached reason has line numbers, so it depends on the file's text too.
-    const fingerprint = await fingerprintFileStats([...new Set([...collectInputFiles(bootstrap), ...files])]);
+    const fingerprint = await fingerprintFileStats([...listNamedFiles([bootstrap]).map(({ path }) => path), ...files]);
     const explain = (stderr: string) => extractEnvoyError(stderr, createSecretMasker(texts), documents);
     return await this.#validateText(texts[0], ".json", { ...this.flags, userArgs }, fingerprint, explain);
   }

@@ -43,7 +43,7 @@ export class Credentials {
         what: "keys",
         problem: `${content.problem}; all API keys are revoked`,
       });
-    }, () => {});
+    });
   }
 
   stopWatchingKeysFile(): void {

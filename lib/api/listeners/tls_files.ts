@@ -15,7 +15,7 @@ export function watchTlsFiles(files: TlsFiles, onChange: () => void): readonly {
       if (isFirst) return void (isFirst = false);
       clearTimeout(timer);
       timer = setTimeout(onChange, DEBOUNCE_MS);
-    }, () => {});
+    });
   });
   return [...watches, { close: () => clearTimeout(timer) }];
 }

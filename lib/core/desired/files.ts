@@ -1,6 +1,6 @@
 /**
- * Observes the bootstrap, the binary and the files that the bootstrap references, and accepts watched content once its
- * debounce is over and the gate has approved it.
+ * Observes the bootstrap and the binary, and accepts watched content once its debounce is over and the gate has
+ * approved it.
  *
  * @module
  */
@@ -9,7 +9,7 @@ import { ALREADY_SERVING, enqueue, reportDropped, select } from "./queue.ts";
 import { type Content, desiredPlan, FILE_INPUTS, isSamePlan, type WatchedFile } from "../model/inputs.ts";
 import type { FilesRead, WatchMode } from "../model/desired.ts";
 import { StepBuilder } from "../model/step_builder.ts";
-import { checkInBackground, forgetFailure } from "./retry.ts";
+import { checkInBackground } from "./retry.ts";
 import {
   explainMissingApproval,
   findRollbackRequest,
@@ -51,25 +51,18 @@ function observe(b: StepBuilder, subject: WatchedFile, content: Content): boolea
   return true;
 }
 
-/** Debounces a change to a referenced file. A certificate, its key and the bootstrap often change in quick succession. */
-export function onReferencedFileChanged(b: StepBuilder, path: string, jitter: number): void {
-  b.report({ kind: "referenced_file_changed", path });
-  b.set({ filesChangedAtMs: b.nowMs, seenChangedAtMs: b.nowMs });
-  // The file may have been the cause.
-  forgetFailure(b);
-  debounce(b, "files", jitter);
-}
-
-function debounce(b: StepBuilder, subject: WatchedFile | "files", jitter: number): void {
+/** Starts or extends the delay after which watched changes are accepted. */
+export function debounce(b: StepBuilder, subject: WatchedFile | "files", jitter: number): void {
   if (b.state.debouncing === undefined) {
     b.set({ debouncing: { jitter, subject } });
     b.setTimer("debounce_max", b.settings.debounceMaxMs);
   }
   b.setTimer("debounce", b.settings.debounceMs);
-  // Validate during the delay, so that the handoff finds the result in the cache.
+  // Validate during the delay, so that the handoff finds the result in the cache. Referenced files change by the
+  // hundred, and each would restart the validation.
   const plan = desiredPlan(withWatchedContent(b.state, b.settings));
   const serving = watchedEpoch(b.state)?.plan;
-  if (serving !== undefined && (subject === "files" || !isSamePlan(plan, serving))) checkInBackground(b, plan);
+  if (serving !== undefined && subject !== "files" && !isSamePlan(plan, serving)) checkInBackground(b, plan);
 }
 
 /** Ends the debounce, so that the watched content is accepted. */
@@ -80,7 +73,7 @@ export function onDebounceElapsed(b: StepBuilder): void {
   b.set({ debouncing: undefined, notBeforeMs });
   const plan = desiredPlan(withWatchedContent(b.state, b.settings));
   const isReverted = b.state.phase.kind === "serving" && isSamePlan(plan, b.state.phase.epoch.plan) &&
-    listUnappliedInputs(b.state).length === 0 && explainMissingApproval(b.state, b.settings) === undefined;
+    listUnappliedInputs(b).length === 0 && explainMissingApproval(b.state, b.settings) === undefined;
   if (isReverted) reportDropped(b, debouncing.subject, [], ALREADY_SERVING);
 }
 

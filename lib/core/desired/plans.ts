@@ -28,6 +28,12 @@ import { accept, endRollbacks, listOverrides } from "./selection.ts";
 import { isApprovalOf } from "../model/gate.ts";
 import { isChecked } from "../model/epoch.ts";
 
+/** The part of a `StepBuilder` that is only read. */
+export interface StateAndSettings {
+  readonly state: State;
+  readonly settings: Settings;
+}
+
 /** Returns the current content of every input, whether or not it is accepted. */
 export function observedInputs(observed: Partial<Record<WatchedFile, Content>>, settings: EnvoyFlags): Inputs {
   const digestOf = (content: Content | undefined) => content?.kind === "usable" ? content.digest : NO_CONTENT;
@@ -35,7 +41,7 @@ export function observedInputs(observed: Partial<Record<WatchedFile, Content>>, 
 }
 
 /** Whether new content of an input is accepted without a request. Flags come with the request of their change. */
-export function isWatched(settings: Settings, name: InputName | "files"): boolean {
+export function isWatched(settings: Settings, name: InputName): boolean {
   return name === "bootstrap" ? settings.watchConfig : name === "binary" ? settings.watchBinary : true;
 }
 
@@ -101,12 +107,25 @@ export function restartablePlans({ probation, lastGood }: State): readonly Input
 }
 
 /** Returns the inputs in which the desired plan differs from what serves, or will once the current handoff is done. */
-export function listUnappliedInputs(state: State): readonly (InputName | "files")[] {
+export function listUnappliedInputs({ state, settings }: StateAndSettings): readonly (InputName | "files")[] {
   const newest = findNewestPlan(state);
   if (newest === undefined) return [];
   const inputs = listDifferentInputs(desiredPlan(state), newest.plan);
-  // Envoy reads the files that its bootstrap references only when it starts.
-  return newest.sinceMs < state.filesChangedAtMs ? [...inputs, "files"] : inputs;
+  return hasFilesToApply({ state, settings }, newest.sinceMs) ? [...inputs, "files"] : inputs;
+}
+
+/** Whether a referenced file has changed after this time, and `watch_files` applies that change. */
+export function hasFilesToApply({ state, settings }: StateAndSettings, sinceMs: number): boolean {
+  return settings.watchFiles &&
+    Object.values(state.changedFiles).some(({ atMs, problem }) => atMs > sinceMs && !problem);
+}
+
+/** Returns why each changed referenced file is not being applied: it is unusable, or `watch_files` is off. */
+export function explainPendingFiles({ state, settings }: StateAndSettings): readonly string[] {
+  const { sinceMs = Infinity } = findNewestPlan(state) ?? {};
+  return Object.entries(state.changedFiles).filter(([, { atMs }]) => atMs > sinceMs).flatMap(([path, { problem }]) =>
+    problem ?? (settings.watchFiles ? [] : `${path} has changed, and is applied by \`epochd restart\` or watch_files`)
+  );
 }
 
 function findNewestPlan({ phase }: State): { readonly plan: Inputs; readonly sinceMs: number } | undefined {

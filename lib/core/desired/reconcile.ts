@@ -24,7 +24,7 @@ import { StepBuilder } from "../model/step_builder.ts";
 import { acceptWatchedContent } from "./files.ts";
 import { findLatestMark, isApprovalOf } from "../model/gate.ts";
 import { forgetFailure, recordFailure } from "./retry.ts";
-import { isAutomaticRollbackDue, isInCharge, listUnappliedInputs, rollbackPlan } from "./plans.ts";
+import { hasFilesToApply, isAutomaticRollbackDue, isInCharge, listUnappliedInputs, rollbackPlan } from "./plans.ts";
 import { provePush, withAccepted, withOverride } from "./selection.ts";
 import { rollBackFailedPlan, supersedeLapsedRequests } from "./requests.ts";
 import { watchedEpoch } from "../envoys/running.ts";
@@ -84,7 +84,7 @@ function fulfilRollbackIfServing(b: StepBuilder): void {
 function queueUnappliedInputs(b: StepBuilder): void {
   const { queued, failure, debouncing, handBack } = b.state;
   if (watchedEpoch(b.state) === undefined) return;
-  const [input] = listUnappliedInputs(b.state);
+  const [input] = listUnappliedInputs(b);
   if (queued !== undefined) {
     const isRetry = failure !== undefined && queued.sources.includes("retry");
     if (input === undefined && !isRetry && listQueuedRequests(b.state).length === 0) {
@@ -121,7 +121,7 @@ export function onHandoffFailed(b: StepBuilder, handoff: Handoff, reason: Refusa
     return rollBackFailedPlan(b, failed, probation.step.why);
   }
   // A referenced file that has changed meanwhile may be the fix, so it gets an attempt of its own.
-  if (b.state.filesChangedAtMs <= handoff.beganAtMs) recordFailure(b, handoff.plan, reason, stage);
+  if (!hasFilesToApply(b, handoff.beganAtMs)) recordFailure(b, handoff.plan, reason, stage);
 }
 
 /**

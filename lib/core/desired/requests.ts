@@ -69,7 +69,7 @@ export function onRequest(b: StepBuilder, request: ChangeRequest, files: FilesRe
 function joinHandoffIfNewer(b: StepBuilder, atMs: number): void {
   const { phase } = b.state;
   if (phase.kind !== "replacing" || "refusal" in phase.step || phase.handoff.isCancelled) return;
-  const isSameChange = listUnappliedInputs(b.state).length === 0 && listQueuedRequests(b.state).length === 1;
+  const isSameChange = listUnappliedInputs(b).length === 0 && listQueuedRequests(b.state).length === 1;
   if (isSameChange && phase.handoff.beganAtMs > atMs) addQueuedRequestsTo(b, phase);
 }
 
@@ -226,7 +226,7 @@ export function joinHandoff(b: StepBuilder, phase: Replacing, plan: Plan): boole
   const isChange = !isSamePlan(plan, from.plan) || plan.referencedFiles !== from.plan.referencedFiles;
   const isSame = ({ referencedFiles }: WaitingRequest) =>
     referencedFiles !== undefined && referencedFiles === plan.referencedFiles;
-  if (queued.length === 0 || !isChange || !queued.every(isSame) || listUnappliedInputs(b.state).length > 0) {
+  if (queued.length === 0 || !isChange || !queued.every(isSame) || listUnappliedInputs(b).length > 0) {
     return false;
   }
   addQueuedRequestsTo(b, phase);

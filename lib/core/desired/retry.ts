@@ -18,7 +18,7 @@ import {
 import type { Failure, FailureStage } from "../model/desired.ts";
 import type { Refusal } from "../model/refusal.ts";
 import { StepBuilder } from "../model/step_builder.ts";
-import { buildPreflightRequest, isAutomaticRollbackDue, isWatched } from "./plans.ts";
+import { buildPreflightRequest, hasFilesToApply, isAutomaticRollbackDue, isWatched } from "./plans.ts";
 import { currentServingEpoch } from "../envoys/running.ts";
 import { dropQueuedChange, enqueue, listQueuedRequests, updateQueuedChange } from "./queue.ts";
 import { isTransient, refusalPolicy } from "../model/refusal_policy.ts";
@@ -50,7 +50,7 @@ export function mayRetry(b: StepBuilder, { plan, refusal, stage, successors }: F
   if (isTransient(refusal) || isAutomaticRollbackDue(b.state)) return true;
   const serving = currentServingEpoch(b.state);
   const inputs = serving === undefined ? FILE_INPUTS : listDifferentInputs(plan, serving.plan);
-  const hasNewerFiles = serving !== undefined && serving.spawnedAtMs < b.state.filesChangedAtMs;
+  const hasNewerFiles = serving !== undefined && hasFilesToApply(b, serving.spawnedAtMs);
   return hasNewerFiles || inputs.some((name) => isWatched(b.settings, name));
 }
 

@@ -21,6 +21,7 @@ import type { State } from "../model/state.ts";
 import { currentServingEpoch } from "../envoys/running.ts";
 import {
   explainMissingApproval,
+  explainPendingFiles,
   isInCharge,
   listUnappliedInputs,
   observedInputs,
@@ -35,7 +36,7 @@ export const SYNC_STATES = ["synced", "applying", "pending", "refused", "rolled_
  *
  * - `synced`: the desired plan serves, and nothing else is waiting. That includes a pushed binary.
  * - `applying`: a change is being debounced, is queued or is in its handoff.
- * - `pending`: an input has changed, but is not accepted: it is unusable, not watched or not approved.
+ * - `pending`: an input or a referenced file has changed, but is unusable, not watched or not approved.
  * - `refused`: the last attempt to run the desired plan has failed.
  * - `rolled_back`: an earlier version serves in place of an input.
  * - `failing`: the serving plan has failed its probation.
@@ -58,12 +59,17 @@ export function deriveSyncStatus(state: State, settings: Settings): SyncStatus |
   }
   const next = withWatchedContent(state, settings);
   const pending = INPUT_NAMES.flatMap((name) => explainWhyPending(state, settings, next, name) ?? []);
+  const [file, ...others] = explainPendingFiles({ state, settings });
+  if (file !== undefined) {
+    pending.push(others.length === 0 ? file : `${file} (1 of ${others.length + 1} changed files)`);
+  }
   if (pending.length > 0) return { state: "pending", why: pending.join("; ") };
   const rolledBack = listRolledBackInputs(next, settings).map(({ path }) => path);
   if (rolledBack.length > 0) {
     return { state: "rolled_back", why: `${rolledBack.join(", ")} differs from what runs: it was rolled back` };
   }
-  const isApplied = isSamePlan(serving?.plan, desiredPlan(next)) && listUnappliedInputs(state).length === 0;
+  const isApplied = isSamePlan(serving?.plan, desiredPlan(next)) &&
+    listUnappliedInputs({ state, settings }).length === 0;
   return { state: isApplied && queued === undefined && phase.kind !== "replacing" ? "synced" : "applying" };
 }
 

@@ -35,7 +35,7 @@ export function overtakeHandoff(b: StepBuilder): void {
   const hasNewerFiles = listQueuedRequests(b.state).some(({ referencedFiles = plan.referencedFiles }) =>
     referencedFiles !== plan.referencedFiles
   );
-  if (listUnappliedInputs(b.state).length === 0 && !hasNewerFiles) return;
+  if (listUnappliedInputs(b).length === 0 && !hasNewerFiles) return;
   if (queued.sources.includes("push")) failRequests(b, listRequestsInHandoff(b.state), displacedBy("push"));
   // They follow the edit, unless they have options.
   else requeueRequests(b, () => true);

@@ -112,14 +112,24 @@ export interface SavedPlans {
   readonly approvedBootstrap?: string;
 }
 
+/** The last change to a file that the bootstrap references, and that Envoy has not reloaded. */
+export interface ChangedFile {
+  /** An epoch that was spawned earlier has not read it. */
+  readonly atMs: number;
+  /** The content that an epoch has instead, if that is known. */
+  readonly loaded?: { readonly attempt: number; readonly digest: string };
+  /** Why the file is unusable, if it is. */
+  readonly problem?: string;
+}
+
 /** Owned by desired/: what should run, who waits for it, and why it does not run yet. */
 export interface DesiredState extends Selection {
   /** The latest content of each file, accepted or not, and when that was reported. */
   readonly observed: Readonly<Partial<Record<WatchedFile, Content & { readonly atMs: number }>>>;
   /** When a file last got other content, including the files that the bootstrap references. */
   readonly seenChangedAtMs: number;
-  /** When a file that the bootstrap references last changed. An epoch spawned earlier has not read that change. */
-  readonly filesChangedAtMs: number;
+  /** By path. */
+  readonly changedFiles: Readonly<Record<string, ChangedFile>>;
   readonly watch: Readonly<Partial<Record<WatchedFile, WatchMode>>>;
   readonly debouncing?: { readonly jitter: number; readonly subject: WatchedFile | "files" };
   /** Why the gate holds back the observed bootstrap, as last reported. */

@@ -119,7 +119,15 @@ export type EventData =
    */
   | { readonly kind: "content"; readonly subject: WatchedFile; readonly content: Content; readonly jitter: number }
   /** A file changed that the bootstrap references and that Envoy does not reload by itself. */
-  | { readonly kind: "referenced_file_changed"; readonly path: string; readonly jitter: number }
+  | {
+    readonly kind: "referenced_file_changed";
+    readonly path: string;
+    readonly before: Content;
+    readonly content: Content;
+    readonly jitter: number;
+  }
+  /** Envoy has reloaded such a file, or no bootstrap references it any longer. */
+  | { readonly kind: "referenced_file_cleared"; readonly path: string }
   | { readonly kind: "watch"; readonly subject: WatchedFile; readonly mode: WatchMode; readonly why: string }
   /** The file is no longer watched. */
   | { readonly kind: "unwatched"; readonly subject: WatchedFile }

@@ -59,7 +59,12 @@ export type Fact =
   | { readonly kind: "content_changed"; readonly subject: WatchedFile; readonly digest: string }
   | { readonly kind: "content_unusable"; readonly subject: WatchedFile; readonly problem: string }
   | { readonly kind: "content_restored"; readonly subject: WatchedFile; readonly digest: string }
-  | { readonly kind: "referenced_file_changed"; readonly path: string }
+  | {
+    readonly kind: "referenced_file_changed";
+    readonly path: string;
+    readonly isWatched: boolean;
+    readonly problem?: string;
+  }
   | {
     readonly kind: "watch_changed";
     readonly subject: WatchedFile;

@@ -283,7 +283,7 @@ export const initialState: State = {
   overrides: {},
   observed: {},
   seenChangedAtMs: 0,
-  filesChangedAtMs: 0,
+  changedFiles: {},
   watch: {},
   requests: [],
   notBeforeMs: 0,

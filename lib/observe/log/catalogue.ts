@@ -168,9 +168,14 @@ export const catalogue: LogDefinitions<Fact> = {
       }); no hot restart is needed`,
   },
   referenced_file_changed: {
-    level: "info",
-    fields: { path: "path" },
-    message: (fact) => `${fact.path}, which the bootstrap references, has changed`,
+    level: (fact) => fact.isWatched && fact.problem === undefined ? "info" : "warn",
+    fields: { path: "path", isWatched: "boolean", problem: "text" },
+    message: ({ path, isWatched, problem }) =>
+      problem !== undefined
+        ? `a file that the bootstrap references is unusable: ${problem}`
+        : `${path}, which the bootstrap references, has changed${
+          isWatched ? "" : "; watch_files is off, so it takes effect with the next epoch"
+        }`,
   },
   watch_changed: {
     level: (fact) => fact.mode === "events" ? "info" : "warn",

@@ -184,7 +184,7 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     level: "warn",
     fields: { path: "text", problem: "text" },
     message: ({ path, problem }) =>
-      `Envoy accepts ${path}, but epochd cannot parse it (${problem}), so it does not check its xDS files before a handoff, or watch the files in it`,
+      `Envoy accepts ${path}, but epochd cannot parse it (${problem}), so it does not check its xDS files before a handoff`,
   },
   admin_path_blocked: {
     level: "warn",

@@ -111,8 +111,11 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
   referenced_file_changed: fc.record({
     kind: kind("referenced_file_changed"),
     path: text,
+    before: content,
+    content,
     jitter: fc.constantFrom(0, 1),
   }),
+  referenced_file_cleared: fc.record({ kind: kind("referenced_file_cleared"), path: text }),
   watch: fc.record({
     kind: kind("watch"),
     subject,

@@ -11,6 +11,7 @@ import { SimulatedDisk } from "./contents.ts";
 import { DEFAULTS } from "../../transcripts/settings.ts";
 import type { Behaviour } from "./envoys.ts";
 import { isBeingChecked, SupervisorSimulation } from "./world.ts";
+import { buildFileChange } from "../../transcripts/script.ts";
 
 export type Action =
   | { readonly kind: "hangup" }
@@ -288,7 +289,7 @@ function applyScenarioAction(world: SupervisorSimulation, action: Action, action
     case "setting":
       return world.changeFlags(id);
     case "certificate":
-      return world.submitEvent({ kind: "referenced_file_changed", path: "/cert.pem", jitter: 0 });
+      return world.submitEvent(buildFileChange("/cert.pem", "old", "new"));
     case "request":
       return world.request({ kind: "restart", source: "api", id, force: action.force, cold: action.cold });
     case "push":

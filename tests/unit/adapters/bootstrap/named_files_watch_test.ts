@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { NamedFilesWatch } from "../../../../lib/adapters/bootstrap/named_files_watch.ts";
-import { findReferencedFiles } from "../../../../lib/adapters/bootstrap/referenced_files.ts";
+import { parseConfigFile } from "../../../../lib/adapters/bootstrap/resource_files.ts";
+import { addNestedFiles, listNamedFiles } from "../../../../lib/adapters/bootstrap/referenced_files.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 
@@ -47,24 +48,77 @@ static_resources:
 `;
 }
 
+const listFilesIn = (...texts: string[]) => listNamedFiles(texts.map((text) => parseConfigFile(text, ".yaml")));
+
 Deno.test("files referenced by the bootstrap or its resource files are classified by when Envoy reloads them", async () => {
   await using dir = tempDir();
   dir.write("sds.yaml", makeSdsYaml(dir));
-  const found = findReferencedFiles(
-    dir.write("envoy.yaml", makeBootstrapYaml(dir)),
-    `{x: {filename: ${dir.at("more")}}}`,
-  );
-  assert.deepEqual(found.map(({ path, readAgain }) => [path.slice(dir.path.length + 1), readAgain]), [
-    ["map/lds.yaml", "moved_over"],
-    ["map/cds.yaml", "moved_near"],
-    ["body", "never"],
-    ["static.crt", "never"],
-    ["sds.yaml", "moved_over"],
-    ["more", "never"],
-    ["sds.crt", "moved_near"],
+  const found = addNestedFiles(listFilesIn(makeBootstrapYaml(dir), `{x: {filename: ${dir.at("more")}}}`));
+  assert.deepEqual(found.map(({ path, reloadedOn }) => [path.slice(dir.path.length + 1), reloadedOn]), [
+    ["map/lds.yaml", { directory: dir.at("map"), name: "lds.yaml" }],
+    ["map/cds.yaml", { directory: dir.at("map") }],
+    ["body", undefined],
+    ["static.crt", undefined],
+    ["sds.yaml", { directory: dir.path, name: "sds.yaml" }],
+    ["more", undefined],
+    ["sds.crt", { directory: dir.path }],
   ]);
-  assert.deepEqual(findReferencedFiles(dir.at("absent.yaml")), []);
-  assert.deepEqual(findReferencedFiles(dir.write("broken.yaml", "{filename: [")), []);
+});
+
+Deno.test("a file that Envoy may not reload is found in every kind of field", async () => {
+  await using dir = tempDir();
+  const path = dir.write("a/b.lua", "");
+  const [source, secret] = [`{filename: ${path}}`, '"@type": tls.v3.Secret'];
+  const texts = [
+    ...["proto_descriptor", "protoDescriptor", "descriptor_path", "city_db_path", "library_path"]
+      .map((field) => `${field}: ${path}`),
+    `package_paths: ["${dir.path}/?.lua"]`,
+    `access_log: [{typed_config: {path: /log, log_format: {text_format_source: ${source}}}}]`,
+    `stats_sinks: [{code: {local: ${source}}}]`,
+    `tls_certificates: [{private_key: {filename: ${path}, watched_directory: {path: /etc}}}]`,
+    `{${secret}, session_ticket_keys: {keys: [${source}]}}`,
+    `{${secret}, tls_certificate: {ocsp_staple: ${source}}}`,
+    `{a: {${secret}, validation_context: {trusted_ca: &ca ${source}}}, b: {trusted_ca: *ca}}`,
+  ];
+  for (const text of texts) {
+    assert.deepEqual(listFilesIn(text), [{ path, reloadedOn: undefined, hasResources: false }], text);
+  }
+  assert.equal(listFilesIn("dynamic_module_config: {name: a}")[0]?.path, `${Deno.cwd()}/liba.so`);
+});
+
+Deno.test("files that Envoy writes, and free-form fields, are not referenced files", () => {
+  const found = listFilesIn(
+    '{"@type": file_based.v3.FileBasedKeyValueStoreConfig, filename: /dns-cache}',
+    "{perf_tracing_file_path: /trace, admin: {profile_path: /profile}, key_log: {path: /keys}}",
+    '{node: {metadata: {filename: /a}}, json_format: {filename: "%REQ(X-FILE)%"}}',
+  );
+  assert.deepEqual(found, []);
+});
+
+Deno.test("a poll of 600 files reads the stat of each once, and of few at a time", async () => {
+  await using dir = tempDir();
+  const watch = new NamedFilesWatch({
+    pollMs: 3_600_000,
+    onWatchListChange() {},
+    onFileChange() {},
+    onFileCleared() {},
+  });
+  const { stat } = Deno;
+  try {
+    watch.follow(Array.from({ length: 600 }, (_, i) => ({ path: dir.write(`${i}.pem`, "one"), hasResources: false })));
+    await watch.poll();
+    const calls = { total: 0, running: 0, most: 0 };
+    Deno.stat = (path) => {
+      calls.total++;
+      calls.most = Math.max(calls.most, ++calls.running);
+      return stat(path).finally(() => calls.running--);
+    };
+    await watch.poll();
+    assert.deepEqual(calls, { total: 600, running: 0, most: 4 });
+  } finally {
+    Deno.stat = stat;
+    watch.close();
+  }
 });
 
 Deno.test("only changes to referenced files that Envoy would not reload itself are reported", async () => {
@@ -76,10 +130,11 @@ Deno.test("only changes to referenced files that Envoy would not reload itself a
   let watching: readonly string[] = [];
   const watch = new NamedFilesWatch({
     pollMs: 500,
+    onFileCleared() {},
     onWatchListChange: (paths) => watching = paths,
     onFileChange: (path) => changed.push(path.slice(dir.path.length + 1)),
   });
-  watch.follow([makeBootstrapYaml(dir)]);
+  watch.follow(listFilesIn(makeBootstrapYaml(dir)));
   try {
     await until("the files are watched", () => watching.length === 6);
     const expectChanges = async (...names: string[]) => {

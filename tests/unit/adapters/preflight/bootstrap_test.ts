@@ -124,7 +124,12 @@ static_resources:
 `;
   const parsed = parseBootstrap(text, "a.yaml", "stats_config: {file: {filename: /etc/more}}");
   if (parsed.kind !== "parsed") throw new Error(JSON.stringify(parsed));
-  deepStrictEqual([...parsed.namedFiles].sort(), ["/etc", "/etc/cds.yaml", "/etc/key.pem", "/etc/more", "cert.pem"]);
+  deepStrictEqual(parsed.namedFiles.map(({ path }) => path), [
+    "/etc/cds.yaml",
+    `${Deno.cwd()}/cert.pem`,
+    "/etc/key.pem",
+    "/etc/more",
+  ]);
 });
 
 Deno.test("a bootstrap may use YAML tags, multiple documents and hexadecimal numbers", () => {
@@ -137,14 +142,14 @@ Deno.test("a bootstrap may use YAML tags, multiple documents and hexadecimal num
 });
 
 Deno.test("alias bombs, cycles and deep nesting in a bootstrap neither hang nor crash the parser", () => {
-  const bomb = ["a0: &a0 {path: /etc/a}"];
+  const bomb = ["a0: &a0 {filename: /etc/a}"];
   for (let level = 1; level <= 60; level++) {
     const one = `*a${level - 1}`;
     bomb.push(`a${level}: &a${level} [${Array(10).fill(one).join(", ")}]`);
   }
   const parsed = parseBootstrap(`${bomb.join("\n")}\n${makeAdminYaml("127.0.0.1", "1")}`, "a.yaml");
   if (parsed.kind !== "parsed") throw new Error(JSON.stringify(parsed));
-  deepStrictEqual(parsed.namedFiles, ["/etc/a"]);
+  deepStrictEqual(parsed.namedFiles.map(({ path }) => path), ["/etc/a"]);
   strictEqual(
     parseBootstrap(`dynamic_resources: &a {b: [*a]}\n${makeAdminYaml("127.0.0.1", "1")}`, "a.yaml").kind,
     "unparsed",
