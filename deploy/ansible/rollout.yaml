@@ -19,9 +19,15 @@
     request_flags: --service {{ service_name | quote }} --reason ansible
     timeout_seconds: "{{ wait_seconds | default(900) }}"
     source: "{{ (binary if binary is defined else bootstrap) | expanduser | realpath }}"
-    target: >-
-      {{ envoy_path | default('/usr/local/bin/envoy') if binary is defined
-         else envoy_config | default('/etc/envoy/envoy.yaml') }}
+    installed_envoy: "{{ envoy_path | default('/usr/local/bin/envoy') }}"
+    target: "{{ installed_envoy if binary is defined else envoy_config | default('/etc/envoy/envoy.yaml') }}"
+    # It runs in the unit's directory, because a bootstrap may have relative paths.
+    validation: >-
+      env -C / {{ epochd }} validate --envoy-path {{ installed_envoy | quote }}
+      {% for arg in (settings.content | default('') | b64decode | from_yaml).services[service_name].envoy_args | default([]) %}
+      --envoy-arg={{ arg | quote | replace('%', '%%') }}
+      {% endfor %}
+      --envoy-config %s
     digest: "{{ source_file.stat.checksum }}"
     # It exists until the host has a result, so that a run can finish one that was interrupted.
     backup: "{{ target }}.before-{{ digest[:12] }}"
@@ -64,6 +70,13 @@
     - name: Remember which epochd runs
       ansible.builtin.set_fact: { first_pid: "{{ supervisor.pid }}" }
 
+    # Root runs Envoy with them, so they must not come from the API of an unprivileged process.
+    - name: Read Envoy's flags, if there is an epochd.yaml
+      ansible.builtin.slurp: { src: "{{ epochd_config | default('/etc/epochd/epochd.yaml') }}" }
+      register: settings
+      failed_when: false
+      no_log: true
+
     - name: Read the old file's owner and mode
       ansible.builtin.stat: { path: "{{ target }}", follow: true, get_checksum: false }
       register: old_file
@@ -86,6 +99,7 @@
               group: "{{ old_file.stat.gid | string }}"
               mode: "{{ old_file.stat.mode }}"
             src: "{{ source }}"
+            validate: "{{ validation if bootstrap is defined and validate_bootstrap | default(true) | bool else omit }}"
 
         - *wait
 

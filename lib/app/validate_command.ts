@@ -6,6 +6,8 @@
  */
 
 import type { Command } from "commander";
+import { basename } from "node:path";
+import { readText } from "../base/content.ts";
 import { runStandalonePreflight } from "../adapters/preflight/standalone_preflight.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
 import { exitCode } from "../cli/exit_code.ts";
@@ -37,23 +39,45 @@ async function validateServices(command: Command, terminal: Terminal): Promise<n
   const services: Record<string, object> = {};
   let ok = true;
   for (const [name, config] of Object.entries(loaded.config.services)) {
-    const outcome = await runStandalonePreflight(config, { defaultConcurrency: countUsableCpus() });
+    // A path in epochd.yaml is the one that the service uses, so its extension must be right.
+    const extension = "envoy-config" in flags ? await inferMissingExtension(config.envoyConfig) : undefined;
+    const outcome = await runStandalonePreflight(config, { defaultConcurrency: countUsableCpus(), extension });
     ok &&= outcome.kind === "passed";
     services[name] = outcome.kind === "passed"
-      ? { outcome: "valid", bootstrapDigest: outcome.plan.bootstrap, filesUnchecked: outcome.filesUnchecked }
+      ? { outcome: "valid", bootstrapDigest: outcome.plan.bootstrap, extension, filesUnchecked: outcome.filesUnchecked }
       : { outcome: "refused", refusal: outcome.refusal.name, detail: outcome.refusal.detail };
-    if (json !== true) printOutcome(config, outcome, terminal);
+    if (json !== true) printOutcome(config, outcome, terminal, extension);
   }
   if (json === true) terminal.out(`${JSON.stringify({ ok, services }, undefined, 2)}\n`);
   return ok ? exitCode.ok : exitCode.refused;
 }
 
-function printOutcome({ envoyConfig, envoyPath }: ServiceConfig, outcome: PreflightOutcome, terminal: Terminal): void {
+/**
+ * Returns the extension that a file under a temporary name needs, or undefined if Envoy reads it correctly as it is.
+ * Puppet appends to the final name, and Ansible replaces it.
+ */
+async function inferMissingExtension(path: string): Promise<string | undefined> {
+  const [, extension, suffix] = /^.*(\.(?:ya?ml|json|pb_text|pb))(?![a-z])(.*)$/i.exec(basename(path)) ?? [];
+  if (extension !== undefined) return suffix === "" ? undefined : extension;
+  const text = await readText(path).catch(() => "");
+  if (/^\s*\{\s*"/.test(text)) return undefined;
+  if (/[^\P{Cc}\s]/u.test(text)) return ".pb";
+  // In YAML a colon follows the name of a top-level field.
+  return /^\w+ *\{/m.test(text) ? ".pb_text" : ".yaml";
+}
+
+function printOutcome(
+  { envoyConfig, envoyPath }: ServiceConfig,
+  outcome: PreflightOutcome,
+  terminal: Terminal,
+  extension: string | undefined,
+): void {
   const toLine = (text: string) => `${sanitiseLine(`${envoyConfig}: ${text}`)}\n`;
   if (outcome.kind === "refused") {
     return terminal.err(toLine(`refused (${outcome.refusal.name}): ${outcome.refusal.detail}`));
   }
-  terminal.out(toLine(`bootstrap ${shortDigest(outcome.plan.bootstrap)} is valid for ${envoyPath}`));
+  const condition = extension === undefined ? "" : `, under a name that ends in ${extension}`;
+  terminal.out(toLine(`bootstrap ${shortDigest(outcome.plan.bootstrap)} is valid for ${envoyPath}${condition}`));
   if (outcome.filesUnchecked !== undefined) {
     terminal.err(toLine(`warning: file-based xDS was not fully checked: ${outcome.filesUnchecked}`));
   }
@@ -65,6 +89,7 @@ Examples:
   epochd validate --envoy-config envoy.yaml --envoy-path ./envoy-1.40.0
   epochd validate --config epochd.yaml --json
 
-It takes the flags of \`epochd run\`, binds no address and does not contact a supervisor.
+It takes the flags of \`epochd run\`, binds no address and does not contact a supervisor. The file in --envoy-config
+may have any name, as Ansible's \`validate\` and Puppet's \`validate_cmd\` need. Log files that Envoy creates are removed.
 
 Exit codes: 0 valid, 1 refused or Envoy could not validate it, 2 usage or configuration error.`;

@@ -10,6 +10,7 @@ import { sha256File } from "../../lib/install/file_copy.ts";
 import { assertNoFailures, findEvents, waitForHandoff } from "../integration/fixture.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import type { Json } from "../support/envoy/listeners.ts";
+import { tempDir } from "../support/tempdir.ts";
 import { type Host, NEEDS_ANSIBLE, runPlaybook, startHosts } from "./hosts.ts";
 
 const WATCHED = ["--debounce", "0s", "--watch-binary"];
@@ -47,9 +48,14 @@ async function assertPlaybook(run: ReturnType<typeof runPlaybook>, expectedCode:
 
 Deno.test("a bootstrap reaches a batch after the first host's probation, and only once", NEEDS_ANSIBLE, async () => {
   await using stack = new AsyncDisposableStack();
-  const hosts = await startHosts(stack, WATCHED, UNWATCHED, ROLLS_BACK);
+  const envoy_args = ["--allow-unknown-static-fields", "--log-format", "%l %v"];
+  const config = stack.use(tempDir()).write("epochd.yaml", JSON.stringify({ services: { envoy: { envoy_args } } }));
+  const hosts = await startHosts(stack, WATCHED, [...UNWATCHED, "--config", config], ROLLS_BACK);
+  hosts[1].variables.epochd_config = config;
   await assertPlaybook(runPlaybook(hosts), 2, /expected either -e bootstrap=FILE or -e binary=FILE/);
   for (const host of hosts) host.offer(GOOD);
+  // This one is valid only with the flags of its host.
+  hosts[1].offer({ ...GOOD, ...INVALID });
   await assertPlaybook(runPlaybook([hosts[0]], "--check"), 0);
   assert.deepEqual(countHandoffs(hosts), [0, 0, 0]);
   await assertPlaybook(runPlaybook(hosts, "-e", "batch=2"), 0);
@@ -76,6 +82,8 @@ Deno.test("a bad bootstrap is rolled back on the first host, whoever applied it"
     assert.deepEqual(await fetchGenerations(hosts), ["first", "first", "first"]);
     assert.deepEqual([await describeFiles(first), countHandoffs(others)], before);
   }
+  // `epochd validate` has kept the invalid file from being installed.
+  assert.deepEqual(findEvents(hosts[1].epochd, "preflight_refused", "trigger_dropped"), []);
 });
 
 Deno.test("a failed or unreachable host lets its batch finish, and stops the next", NEEDS_ANSIBLE, async () => {

@@ -4,11 +4,14 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
-import { writeBootstrap } from "../support/envoy/bootstrap.ts";
+import { existsSync, readdirSync } from "node:fs";
+import { bootstrap, bootstrapText, writeBootstrap } from "../support/envoy/bootstrap.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { runEpochd } from "../support/epochd.ts";
 import { tempDir } from "../support/tempdir.ts";
+import { writeExecutableScript } from "../support/system/program.ts";
+import { until } from "../support/until.ts";
+import { makeAccessLogBootstrapEdit } from "./fixture.ts";
 
 const validate = (bootstrap: string, ...flags: string[]) =>
   runEpochd(["validate", "--envoy-path", envoyPath(), "--envoy-config", bootstrap, ...flags]);
@@ -42,6 +45,60 @@ Deno.test("validate reports a crash of Envoy as validation_crashed", async () =>
   const { code, stdout } = await runEpochd(["validate", "--envoy-path", envoy, "--envoy-config", path, "--json"]);
   const { ok, services } = JSON.parse(stdout);
   assert.deepEqual([code, ok, services.envoy.refusal], [1, false, "validation_crashed"]);
+});
+
+Deno.test("validate reads each format under a temporary name, unless epochd.yaml has that name", async () => {
+  await using directory = tempDir();
+  const yaml = bootstrapText({ listenPort: 1 });
+  const cases = [
+    ["source", yaml, ".yaml"],
+    ["envoy.yaml20261231-412-1x9k2b", yaml, ".yaml"],
+    ["tmp.a1", bootstrapText({ listenPort: 1 }, ".json"), undefined],
+    ["tmp.a2", 'node {\n  id: "a"\n}\n', ".pb_text"],
+    ["tmp.a3", "\n\x03\n\x01a", ".pb"],
+  ] as const;
+  for (const [name, text, extension] of cases) {
+    const { code, stdout } = await validate(directory.write(name, text), "--json");
+    assert.deepEqual([code, JSON.parse(stdout).services.envoy.extension], [0, extension], stdout);
+  }
+  assert.equal((await validate(directory.write("envoy.json20261231-412-1x9k2b", yaml))).code, 1);
+  const config = directory.write("epochd.yaml", `services: { edge: { envoy_config: ${directory.at("source")} } }`);
+  assert.equal((await runEpochd(["validate", "--envoy-path", envoyPath(), "--config", config])).code, 1);
+});
+
+Deno.test("validate removes the log files that it has created, and no other", async () => {
+  await using directory = tempDir();
+  directory.write("logs/old", "");
+  const logTo = (name: string) =>
+    bootstrap({ listenPort: 1, change: makeAccessLogBootstrapEdit({ path: directory.at("logs", name) }) });
+  const [listener] = logTo("lds").static_resources.listeners;
+  const resources = [{ "@type": "type.googleapis.com/envoy.config.listener.v3.Listener", ...listener }];
+  const lds_config = { path_config_source: { path: directory.write("lds.json", JSON.stringify({ resources })) } };
+  const cluster_manager = { outlier_detection: { event_log_path: directory.at("logs/outliers") } };
+  const cases = [
+    [JSON.stringify(logTo("old")), 0],
+    [JSON.stringify({ ...logTo("access"), cluster_manager }), 0],
+    [JSON.stringify({ ...logTo(""), static_resources: {}, dynamic_resources: { lds_config } }), 0],
+    [JSON.stringify(logTo("unparsed")).replace(/\}$/, ",}"), 0],
+    [JSON.stringify({ static_resources: { listeners: [listener, { ...listener, name: "same port" }] } }), 1],
+  ] as const;
+  for (const [text, expected] of cases) {
+    const { code, stderr } = await validate(directory.write("envoy.json", text));
+    assert.deepEqual([code, readdirSync(directory.at("logs"))], [expected, ["old"]], stderr);
+  }
+});
+
+Deno.test("validate keeps a new log file that another process has opened", async () => {
+  await using directory = tempDir();
+  const [log, opened] = [directory.at("access.log"), directory.at("opened")];
+  const script = `"${envoyPath()}" "$@" || exit\nwhile [ "$1" = --mode -a ! -e ${opened} ]; do sleep 0.1; done`;
+  const envoy = writeExecutableScript(directory.at("envoy"), `#!/bin/sh\n${script}\n`);
+  const change = makeAccessLogBootstrapEdit({ path: log });
+  const path = writeBootstrap(directory.at("envoy.yaml"), { listenPort: 1, change });
+  const result = runEpochd(["validate", "--envoy-path", envoy, "--envoy-config", path]);
+  using _ = await until("Envoy has created its log", () => Deno.openSync(log, { append: true }));
+  directory.write("opened", "");
+  assert.deepEqual([(await result).code, existsSync(log)], [0, true]);
 });
 
 Deno.test("validate exits with 2 if the bootstrap does not exist", async () => {

@@ -5,7 +5,7 @@ import type { ServiceConfig } from "../../settings/service_config.ts";
 import { getPipedBootstrapDir } from "../bootstrap/piped_bootstrap.ts";
 import { BinaryDigests } from "../files/binary_digests.ts";
 import { getAddedAdminPath } from "../bootstrap/admin_address.ts";
-import { EnvoyChecks } from "./checks.ts";
+import { ChecksWithCleanup } from "./created_logs.ts";
 import { EnvoyPreflight, type EnvoyPreflightOptions } from "./preflight.ts";
 import { Snapshots } from "../bootstrap/snapshots.ts";
 import { BinaryFinder } from "../rollback/binary_finder.ts";
@@ -18,6 +18,8 @@ export interface StandalonePreflightOptions extends Pick<EnvoyPreflightOptions, 
   readonly defaultConcurrency: number;
   /** The hot restart version that the binary must have. */
   readonly hotRestartVersion?: string;
+  /** The extension that selects the bootstrap's format, if its own name has none. */
+  readonly extension?: string;
 }
 
 /**
@@ -26,7 +28,7 @@ export interface StandalonePreflightOptions extends Pick<EnvoyPreflightOptions, 
  */
 export async function runStandalonePreflight(
   config: ServiceConfig,
-  { defaultConcurrency, hotRestartVersion, checkBindable }: StandalonePreflightOptions,
+  { defaultConcurrency, hotRestartVersion, extension = "", ...hooks }: StandalonePreflightOptions,
 ): Promise<PreflightOutcome> {
   let directory: string;
   try {
@@ -39,6 +41,8 @@ export async function runStandalonePreflight(
     const snapshots = new Snapshots(directory);
     const finder = new BinaryFinder({ digests: new BinaryDigests(), getEnvoyPath: () => config.envoyPath });
     const [bootstrap, binary] = [await snapshots.readFile(config.envoyConfig), await finder.inspect(config.envoyPath)];
+    const path = config.envoyConfig + extension;
+    if (bootstrap.kind === "read") snapshots.remember({ ...bootstrap, path });
     const plan = observedInputs({ bootstrap: toContent(bootstrap), binary: toContent(binary) }, config);
     const outcome = await new EnvoyPreflight({
       getPaths: () => config,
@@ -47,12 +51,13 @@ export async function runStandalonePreflight(
       addedAdminPath: getAddedAdminPath(config.stateDir, config.baseId),
       finder,
       snapshots,
-      checks: new EnvoyChecks(),
-      checkBindable,
+      checks: new ChecksWithCleanup(),
+      ...hooks,
     }).run({ plan, depth: "full", hotRestartVersion }, new AbortController().signal);
     if (outcome.kind === "passed") return outcome;
     const { name, detail } = outcome.refusal;
-    return { ...outcome, refusal: refusal(name, detail.replaceAll(directory, "the snapshot directory")) };
+    const shown = detail.replaceAll(directory, "the snapshot directory").replaceAll(path, () => config.envoyConfig);
+    return { ...outcome, refusal: refusal(name, shown) };
   } finally {
     await Deno.remove(directory, { recursive: true }).catch(() => {});
   }
