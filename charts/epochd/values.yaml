@@ -82,6 +82,8 @@ envoy:
                   typed_config:
                     "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
                     stat_prefix: ingress
+                    # Limits how long an idle connection stays on an old epoch (docs/guides/prepare.md).
+                    common_http_protocol_options: { idle_timeout: 75s }
                     route_config:
                       virtual_hosts:
                         - name: all

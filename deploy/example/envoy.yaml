@@ -9,6 +9,8 @@ static_resources:
               typed_config:
                 "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
                 stat_prefix: web
+                # Limits how long an idle connection stays on an old epoch (docs/guides/prepare.md).
+                common_http_protocol_options: { idle_timeout: 75s }
                 http_filters:
                   - name: envoy.filters.http.router
                     typed_config:

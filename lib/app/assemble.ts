@@ -6,6 +6,9 @@
 
 import { checkAddressesBindable } from "../adapters/preflight/address_check.ts";
 import { EnvoyAdmin } from "../adapters/envoy/admin.ts";
+import { describeHealthCheckPauses } from "../adapters/bootstrap/health_checks.ts";
+import { queryListenerAddresses, toListenerAddress } from "../adapters/envoy/listener_addresses.ts";
+import { findMissingAddresses, findMissingPermissions } from "../adapters/preflight/cold_start.ts";
 import { EnvoyVitals } from "../adapters/envoy/vitals.ts";
 import { getAddedAdminPath } from "../adapters/bootstrap/admin_address.ts";
 import { describeBlockedPathLoss, RestrictedAdminIdentity } from "../adapters/envoy/restricted_admin.ts";
@@ -127,6 +130,20 @@ export class ServiceAdapters {
     return counts && { ...counts, ...(overrides?.size && { runtimeOverrides: [...overrides.keys()] }) };
   }
 
+  /** Logs the sockets that an epoch has inherited, and could not have bound itself. */
+  async warnIfColdStartWouldFail({ number: epoch, admin, pid, plan }: Epoch): Promise<void> {
+    if (epoch === 0 || pid === undefined) return;
+    const { service, emit } = this.options;
+    const listeners = plan.sockets?.listeners ?? [];
+    const all = plan.hasDynamicListeners && await queryListenerAddresses(this.#admin, { admin, pid });
+    const pids = { supervisor: Deno.pid, envoy: pid };
+    // The Envoy may have exited. `epochd doctor` reports any other cause.
+    const forbidden = await findMissingPermissions(all ?? listeners.map(toListenerAddress), pids).catch(() => []);
+    for (const obstacle of [...forbidden, ...findMissingAddresses(listeners)]) {
+      emit({ kind: "cold_start_would_fail", service, epoch, ...obstacle });
+    }
+  }
+
   #createRelays(): Relays {
     const { config: { baseId }, options: { emit } } = this;
     return new Relays({
@@ -163,6 +180,7 @@ export class ServiceAdapters {
   #createPreflight(): EnvoyPreflight {
     const { config: { stateDir, baseId, crossPod }, options: { emit, checks }, contents: { finder, snapshots } } = this;
     let unparsedDigest: string | undefined;
+    const warnedDigests = new Set<string>();
     return new EnvoyPreflight({
       getPaths: () => this.config,
       getFlags: (plan) => this.#getFlags(plan),
@@ -170,6 +188,12 @@ export class ServiceAdapters {
       onUnparsed: (digest, problem) => {
         if (digest !== unparsedDigest) emit({ kind: "bootstrap_unparsed", path: this.config.envoyConfig, problem });
         unparsedDigest = digest;
+      },
+      onPassed: ({ bootstrap }, { healthCheckPauses, namedFiles }) => {
+        const found = !warnedDigests.has(bootstrap) && describeHealthCheckPauses(healthCheckPauses, namedFiles);
+        if (!found) return;
+        warnedDigests.add(bootstrap);
+        emit({ kind: "health_checks_pause", service: this.options.service, ...found });
       },
       watchFiles: this.options.watchFiles,
       finder,

@@ -141,6 +141,7 @@ export class Services implements RunningServices {
       if (service.newest !== undefined) {
         void adapters.plans.onEpochLive(service.newest.plan.bootstrap);
         void checkHiddenStats(service.newest, HIDDEN_STATS_RETRIES);
+        void adapters.warnIfColdStartWouldFail(service.newest);
         this.#warnIfDrainResetsStreams(name, service.newest);
       }
       supervisor.options.clock.after(HASH_AFTER_MS, () => {

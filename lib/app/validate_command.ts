@@ -8,6 +8,8 @@
 import type { Command } from "commander";
 import { basename } from "node:path";
 import { readText } from "../base/content.ts";
+import { describeHealthCheckPauses } from "../adapters/bootstrap/health_checks.ts";
+import { type BootstrapSockets, hasListeners } from "../adapters/preflight/bootstrap.ts";
 import { runStandalonePreflight } from "../adapters/preflight/standalone_preflight.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
 import { exitCode } from "../cli/exit_code.ts";
@@ -41,15 +43,38 @@ async function validateServices(command: Command, terminal: Terminal): Promise<n
   for (const [name, config] of Object.entries(loaded.config.services)) {
     // A path in epochd.yaml is the one that the service uses, so its extension must be right.
     const extension = "envoy-config" in flags ? await inferMissingExtension(config.envoyConfig) : undefined;
-    const outcome = await runStandalonePreflight(config, { defaultConcurrency: countUsableCpus(), extension });
+    const warnings: string[] = [];
+    const outcome = await runStandalonePreflight(config, {
+      defaultConcurrency: countUsableCpus(),
+      extension,
+      onPassed: (_, bootstrap) => warnings.push(...listWarnings(bootstrap)),
+    });
     ok &&= outcome.kind === "passed";
     services[name] = outcome.kind === "passed"
-      ? { outcome: "valid", bootstrapDigest: outcome.plan.bootstrap, extension, filesUnchecked: outcome.filesUnchecked }
+      ? {
+        outcome: "valid",
+        bootstrapDigest: outcome.plan.bootstrap,
+        extension,
+        warnings,
+        filesUnchecked: outcome.filesUnchecked,
+      }
       : { outcome: "refused", refusal: outcome.refusal.name, detail: outcome.refusal.detail };
-    if (json !== true) printOutcome(config, outcome, terminal, extension);
+    if (json === true) continue;
+    printOutcome(config, outcome, terminal, extension);
+    for (const warning of warnings) terminal.err(`${sanitiseLine(`${config.envoyConfig}: warning: ${warning}`)}\n`);
   }
   if (json === true) terminal.out(`${JSON.stringify({ ok, services }, undefined, 2)}\n`);
   return ok ? exitCode.ok : exitCode.refused;
+}
+
+function listWarnings(bootstrap: BootstrapSockets): readonly string[] {
+  const pause = describeHealthCheckPauses(bootstrap.healthCheckPauses, bootstrap.namedFiles);
+  return [
+    ...hasListeners(bootstrap)
+      ? []
+      : ["it has neither static listeners nor LDS, so a service that has some refuses it"],
+    ...pause === undefined ? [] : [`${pause.problem}: ${pause.fix}`],
+  ];
 }
 
 /**

@@ -15,7 +15,9 @@ export interface ServingEnvoy {
   readonly epoch: number;
   /** The admin address of the bootstrap. */
   readonly admin: AdminAddress;
-  /** The epoch that responds there, or `blocked` if `admin.allow_paths` hides it. Absent if no Envoy responds. */
+  /** The epoch's own admin socket, if it was found. */
+  readonly privateAdmin?: AdminAddress;
+  /** The epoch that responds at `admin`, or `blocked` if `admin.allow_paths` hides it. Absent if no Envoy responds. */
   readonly epochAtAdmin?: number | "blocked";
   /** The parsed /server_info from the epoch's private admin. Absent if that does not respond. */
   readonly identity?: Identity;

@@ -5,6 +5,7 @@
  */
 
 import { checkAdmin, checkRejectedXdsUpdates } from "./admin.ts";
+import { checkColdStart, checkHealthChecksContinue } from "./after_handoff.ts";
 import { checkBaseId, checkNetworkNamespace } from "./base_id.ts";
 import { checkStreamsSurviveDrain, checkUdpListenersAndFetchTimeouts } from "./bootstrap.ts";
 import { checkFileWatches, checkOpenFileLimits, checkReadyMarker, checkStateDir } from "./files.ts";
@@ -40,6 +41,8 @@ const checks: Readonly<Record<string, Check>> = {
   relay: () => checkRelayInstalled(),
   timing: checkDrainAndShutdownTimeouts,
   websockets: checkStreamsSurviveDrain,
+  health_checks: checkHealthChecksContinue,
+  cold_start: checkColdStart,
   workers: checkWorkerCount,
   threads: checkPidLimitFitsTwoEnvoys,
   memory: checkMemoryFitsTwoEnvoys,

@@ -70,7 +70,7 @@ export const SUITES: readonly Suite[] = [
   { name: "meter", group: "system", needs: { http3: true, packages: ["wrk"] } },
   { name: "peers", group: "system", needs: { packages: ["chromium", "fish", "prometheus", "zsh"] } },
   { name: "compiled", group: "system" },
-  { name: "integration", group: "system", needs: { packages: ["gcc", "iproute2", "openssl"] } },
+  { name: "integration", group: "system", needs: { packages: ["gcc", "iproute2", "libcap2-bin", "openssl"] } },
   { name: "attacks", group: "system", needs: { packages: ["openssl"] } },
   { name: "process", group: "system" },
   {

@@ -16,6 +16,7 @@ import {
   type StaticAddress,
 } from "../bootstrap/static_addresses.ts";
 import { parseBootstrapYaml } from "../bootstrap/bootstrap_yaml.ts";
+import { findHealthCheckPauses, type HealthCheckPause } from "../bootstrap/health_checks.ts";
 import { canStopAccepting } from "../bootstrap/overload_manager.ts";
 import { maskValues } from "../reasons/mask.ts";
 import { getErrorMessage } from "../../base/errors.ts";
@@ -39,6 +40,8 @@ export interface BootstrapSockets {
   /** The addresses that Envoy binds at startup. */
   readonly addresses: readonly StaticAddress[];
   readonly namedFiles: readonly ReferencedFile[];
+  /** Those of the static clusters. */
+  readonly healthCheckPauses: readonly HealthCheckPause[];
 }
 
 /** The result of parsing a bootstrap. */
@@ -68,6 +71,7 @@ export function parseBootstrap(text: string, path: string, configYaml?: string):
 
 /** Finds the sockets of a bootstrap file and of the `--config-yaml` that Envoy merges over it. */
 export function findBootstrapSockets(trees: readonly JsonObject[]): BootstrapSockets {
+  const statics = asObjectList(trees.map((tree) => getProtoField(tree, "static_resources")));
   return {
     admin: findAdminListener(trees),
     hasAdminSocketOptions: hasAdminSocketOptions(trees),
@@ -75,6 +79,7 @@ export function findBootstrapSockets(trees: readonly JsonObject[]): BootstrapSoc
     hasStaticListeners: listStaticListeners(trees).length > 0,
     addresses: findStaticAddresses(trees),
     namedFiles: listNamedFiles(trees),
+    healthCheckPauses: findHealthCheckPauses(asObjectList(statics.map(({ clusters }) => clusters))),
     hasTelemetry: hasTelemetry(trees),
     canStopAccepting: canStopAccepting(trees),
     adminLayer: findAdminLayer(trees),

@@ -41,6 +41,8 @@ export interface EnvoyPreflightOptions {
   readonly onUnparsed?: (bootstrapDigest: string, problem: string) => void;
   /** Called with the files that a plan names. The preflight waits for it, so that they are watched before Envoy reads them. */
   readonly watchFiles?: (plan: Inputs, files: readonly ReferencedFile[]) => Promise<void> | undefined;
+  /** Called with what is known about a bootstrap that has passed, for the warnings about it. */
+  readonly onPassed?: (plan: Plan, bootstrap: BootstrapSockets) => void;
   readonly finder: BinaryFinder;
   readonly snapshots: Snapshots;
   readonly checks: EnvoyChecks;
@@ -147,6 +149,7 @@ export class EnvoyPreflight implements Preflight {
     if (await this.#removesAllListeners(planned)) return refuse(NO_LISTENERS);
     if (signal.aborted) return refuse(CANCELLED);
     const { plan, unavailable } = planned;
+    this.options.onPassed?.(plan, planned.sockets);
     return { kind: "passed", plan, cached: result.known !== undefined, ...result, unavailable };
   }
 

@@ -13,7 +13,7 @@ import { buildEpochFlags } from "../bootstrap/argv.ts";
 import { observedInputs } from "../../core/desired/plans.ts";
 import { toContent } from "../files/file_watch.ts";
 
-export interface StandalonePreflightOptions extends Pick<EnvoyPreflightOptions, "checkBindable"> {
+export interface StandalonePreflightOptions extends Pick<EnvoyPreflightOptions, "checkBindable" | "onPassed"> {
   /** The number of workers to use if the configuration does not set one. */
   readonly defaultConcurrency: number;
   /** The hot restart version that the binary must have. */

@@ -6,6 +6,7 @@
 
 import { asObjectList, type JsonObject } from "../../base/proto_json.ts";
 import type { LoadedResources } from "../../core/handoff/comparison.ts";
+import { parseListeners } from "../envoy/listener_addresses.ts";
 import { getMessage } from "../xds/config_dump.ts";
 import type { AdminReader } from "./admin_reader.ts";
 
@@ -36,14 +37,6 @@ export async function readLoadedResources(reader: AdminReader): Promise<LoadedRe
         filters.flatMap((entry) => asObjectList(entry.ecds_filters)).map((one) => getMessage(one, "ecds_filter")),
       ),
   };
-}
-
-/** Parses lines of the form `name::address`. A name may contain `::`, and so may an IPv6 address in brackets. */
-function parseListeners(body: string): LoadedResources["listeners"] {
-  return body.split("\n").flatMap((line) => {
-    const [, name, address] = /^(.*)::(\[.*|[^\]]*)$/.exec(line) ?? [];
-    return name === undefined || address === undefined ? [] : [{ name, address }];
-  });
 }
 
 /**

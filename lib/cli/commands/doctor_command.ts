@@ -171,9 +171,10 @@ async function queryServingEpoch(
   const identity = response.kind === "answered" ? response.identity : undefined;
   // Without the pid, because the client would reuse a 403 from the private socket.
   const result = await client.request(admin, undefined, "GET", "/server_info");
-  if (result.kind === "none") return { pid, epoch, admin, identity };
+  const serving = { pid, epoch, admin, privateAdmin: running?.admin, identity };
+  if (result.kind === "none") return serving;
   const epochAtAdmin = result.status === BLOCKED_STATUS ? "blocked" : parseServerInfo(result.body)?.epoch;
-  return { pid, epoch, admin, identity, epochAtAdmin };
+  return { ...serving, epochAtAdmin };
 }
 
 /** Parses the admin address in a status. A relative socket path is resolved from the directory that Envoy runs in. */

@@ -134,6 +134,17 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
       `${service}: with a drain_time of ${formatDuration(drainTimeMs)}, epoch ${epoch} will reset its WebSocket and ` +
       `CONNECT streams when it drains, as Envoy 1.40 and later do above 15 s. To fix this: ${fix}`,
   },
+  health_checks_pause: {
+    level: "warn",
+    fields: { service: "text", problem: "text", fix: "text" },
+    message: ({ service, problem, fix }) => `${service}: ${problem}. To fix this: ${fix}`,
+  },
+  cold_start_would_fail: {
+    level: "warn",
+    fields: { service: "text", epoch: "number", problem: "text", fix: "text" },
+    message: ({ service, epoch, problem, fix }) =>
+      `${service}: epoch ${epoch} has inherited its sockets, but the next cold start will fail: ${problem}. To fix this: ${fix}`,
+  },
   referenced_files_watched: {
     level: "info",
     fields: { service: "text", files: "list" },

@@ -102,6 +102,14 @@ export type SupervisorFact =
     readonly drainTimeMs: number;
     readonly fix: string;
   }
+  | { readonly kind: "health_checks_pause"; readonly service: string; readonly problem: string; readonly fix: string }
+  | {
+    readonly kind: "cold_start_would_fail";
+    readonly service: string;
+    readonly epoch: number;
+    readonly problem: string;
+    readonly fix: string;
+  }
   | { readonly kind: "relay_failed"; readonly baseId: number; readonly epoch: number; readonly problem: string }
   /** Envoy accepts a bootstrap that epochd cannot parse. */
   | { readonly kind: "bootstrap_unparsed"; readonly path: string; readonly problem: string }
