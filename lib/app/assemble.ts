@@ -201,7 +201,9 @@ export class ServiceAdapters {
       checks,
       checkFirstStart: (readLayout) => this.#checkFirstStart(readLayout),
       checkJoin: () => this.#segment.checkSegmentOwnedByThisUser(),
-      checkInheritable: (listeners) => this.#relays.keptSockets.checkInheritable(listeners),
+      checkInheritable: (listeners) =>
+        this.#relays.keptSockets.checkInheritable(listeners) ??
+          this.#relays.adminListeners.checkFilesNotTaken(listeners),
       checkHandoff: () => this.#segment.checkSegmentNotDeleted(),
       checkBindable: (addresses, executable) => this.#checkBindable(addresses, executable),
       fingerprint: crossPod ? fingerprintExecutable : undefined,

@@ -8,6 +8,8 @@ import type { Json } from "../support/envoy/listeners.ts";
 import { fetchOnce, type Target } from "../support/traffic/http_client.ts";
 import { until } from "../support/until.ts";
 import { libc } from "../../lib/adapters/system/libc.ts";
+import { unbindableListenerOptions } from "../support/envoy/unbindable.ts";
+import { run, waitForCheck } from "./desired/helpers.ts";
 import { handOff, LONG_DEADLINE } from "./draining/helpers.ts";
 import { assertNoFailures, createFixture, findEvents } from "./fixture.ts";
 
@@ -109,4 +111,79 @@ Deno.test("a pipe gets its new mode, and a new file if its own was deleted", asy
     await assertServes({ path }, generation);
     assert.equal(Deno.statSync(path).mode! & 0o777, 0o600);
   }
+});
+
+Deno.test("a failed handoff leaves the socket files alone that it has named through a symlink", async () => {
+  await using fixture = createFixture();
+  const { directory } = fixture;
+  Deno.symlinkSync(".", directory.at("link"));
+  const [listener, admin] = [{ path: directory.at("listener") }, { path: directory.at("admin") }];
+  const edit = (generation: string, path: string, adminPath: string, mode = 0o600) => {
+    const others = generation === "bad" ? unbindableListenerOptions() : {};
+    const change = (bootstrap: Json) => {
+      others.change?.(bootstrap);
+      withFields({ address: { pipe: { path: directory.at(path), mode } } }).change(bootstrap);
+    };
+    fixture.editBootstrap({ ...others, generation, adminPath: directory.at(adminPath), change });
+  };
+  edit("first", "listener", "admin", 0o666);
+  const epochd = await fixture.start({ extraArguments: ["--no-watch-config", "--retry-limit", "0"] });
+  for (
+    const [path, adminPath] of [["link/listener", "link/admin"], ["other", "link/listener"], ["link/admin", "other"]]
+  ) {
+    edit("bad", path!, adminPath!);
+    assert.equal((await epochd.command("restart")).code, 1);
+    await assertServes(listener, "first");
+    assert.equal((await fetchOnce(admin, { path: "/ready" })).body, "LIVE\n");
+  }
+  edit("second", "link/listener", "link/admin");
+  await run(epochd, "restart");
+  await epochd.waitForEvent("handoff_done");
+  await assertServes(listener, "second");
+  assert.equal((await fetchOnce(admin, { path: "/ready" })).body, "LIVE\n");
+  assert.equal(Deno.statSync(listener.path).mode! & 0o777, 0o600);
+  assert.deepEqual(findEvents(epochd, "epoch_withdrawn"), []);
+});
+
+Deno.test("the service is not Ready while the file of a unix listener is gone or leads to another process", async () => {
+  await using fixture = createFixture();
+  const path = fixture.directory.at("listener");
+  fixture.editBootstrap(withFields({ address: { pipe: { path } } }));
+  const epochd = await fixture.start();
+  await waitForCheck(epochd, 0);
+  Deno.removeSync(path);
+  assert.match(await waitForCheck(epochd, 2), /its socket file \S+listener is gone/);
+  await run(epochd, "restart");
+  await epochd.waitForEvent("handoff_done");
+  await waitForCheck(epochd, 0);
+  {
+    using _ = Deno.listen({ transport: "unix", path: `${path}.new` });
+    Deno.renameSync(`${path}.new`, path);
+    await epochd.waitForEvent("epoch_withdrawn", ({ epoch }) => epoch === 1);
+    await run(epochd, "restart");
+    await epochd.waitForEvent("epoch_withdrawn", ({ epoch }) => epoch === 2);
+  }
+  await run(epochd, "restart");
+  await assertServes({ path }, "first");
+  await waitForCheck(epochd, 0);
+});
+
+Deno.test("the lost file of a listener from LDS counts only until LDS removes that listener", async () => {
+  await using fixture = createFixture();
+  const { directory } = fixture;
+  const [path, lds] = [directory.at("listener"), directory.at("lds.json")];
+  const publish = (...resources: Json[]) => Deno.renameSync(directory.write("new", JSON.stringify({ resources })), lds);
+  fixture.editBootstrap({
+    change: (it) => {
+      const type = "type.googleapis.com/envoy.config.listener.v3.Listener";
+      publish({ ...it.static_resources.listeners[0], "@type": type, name: "pipe", address: { pipe: { path } } });
+      it.dynamic_resources = { lds_config: { path_config_source: { path: lds } } };
+    },
+  });
+  const epochd = await fixture.start();
+  await waitForCheck(epochd, 0);
+  Deno.removeSync(path);
+  assert.equal((await epochd.waitForEvent("epoch_withdrawn")).path, path);
+  publish();
+  await waitForCheck(epochd, 0);
 });

@@ -11,7 +11,8 @@ import { formatAddress } from "../../base/address.ts";
 import { describeError, getErrno } from "../../base/errors.ts";
 import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
-import type { AdminListener } from "../../core/model/sockets.ts";
+import type { AdminListener, StaticListener } from "../../core/model/sockets.ts";
+import { isSameSocketFile } from "../sockets/socket_files.ts";
 import { encodeInetAddress } from "../system/bind_attempt.ts";
 import { createOsError, EADDRINUSE, errno, libc, SOCK_CLOEXEC, SOCK_NONBLOCK, SOCK_STREAM } from "../system/libc.ts";
 import { AF_UNIX, encodeUnixAddress, isListening, openShortName } from "../system/unix_socket_names.ts";
@@ -44,9 +45,8 @@ export class AdminListeners {
   /** Gets the socket for a new epoch from its predecessor, or binds it. Returns a refusal if that fails. */
   open({ path }: EpochDirectory, listener: AdminListener): Refusal | undefined {
     let fd = this.#findShared(listener);
-    // Binding a socket file would take it away from a running Envoy, without an error.
-    const isFileInUse = () =>
-      isSocketFile(listener) && this.mayBeHeldByPredecessor(listener) && isFileListening(listener.path);
+    // Binding a socket file would take it away from a running Envoy, which may know it by another path.
+    const isFileInUse = () => isSocketFile(listener) && isFileListening(listener.path);
     try {
       if (fd === undefined && !isFileInUse()) fd = this.#bind(listener);
     } catch (error) {
@@ -60,6 +60,14 @@ export class AdminListeners {
     this.#held.set(path, { listener, fd });
     Deno.symlinkSync(describe(listener), join(path, RECORD));
     return undefined;
+  }
+
+  /** Returns a refusal if a listener would replace the socket file of a running admin, even if its Envoy then failed. */
+  checkFilesNotTaken(listeners: readonly StaticListener[]): Refusal | undefined {
+    const files = [...this.#held.values()].map(({ listener }) => listener).filter(isSocketFile);
+    const taken = files.find(({ path }) => listeners.some(({ url }) => isSameSocketFile(url, `unix://${path}`)));
+    return taken &&
+      refusal("address_in_use", `bind unix:${taken.path} for a listener: in use by the admin; move that first`);
   }
 
   getDescriptor({ path }: EpochDirectory): number | undefined {

@@ -12,7 +12,6 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import * as z from "zod/mini";
 import { readTextSync } from "../../base/content.ts";
-import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 import type { StaticListener } from "../../core/model/sockets.ts";
 import { readOpenFileLimit } from "../../base/open_file_limit.ts";
 import { libc } from "../system/libc.ts";
@@ -21,6 +20,7 @@ import { requestListenSocket } from "./relay_client.ts";
 import { checkInheritable, restoreProperties } from "../sockets/inherited_properties.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
 import { trackSharedSockets } from "../sockets/listening_sockets.ts";
+import { getSocketFile, isSameSocketFile } from "../sockets/socket_files.ts";
 
 /** How long connections may queue without a serving Envoy. After that, a load balancer is better off with a refusal. */
 const HOLD_MS = 5_000;
@@ -133,7 +133,13 @@ export class KeptSockets {
   }
 
   #addUsers(listeners: readonly StaticListener[]): void {
-    for (const one of listeners) this.#users.set(one.url, [...new Set([...this.#users.get(one.url) ?? [], one])]);
+    for (const one of listeners) {
+      const isNewPath = getSocketFile(one.url) !== undefined && !this.#copies.has(one.url);
+      // The relay passes on a socket whose file has only got another spelling.
+      const urls = [one.url, ...isNewPath ? this.#copies.keys().filter((url) => isSameSocketFile(one.url, url)) : []];
+      const users = [...new Set([...urls.flatMap((url) => this.#users.get(url) ?? []), one])];
+      for (const url of urls) this.#users.set(url, users);
+    }
   }
 
   /** Does nothing while a starting Envoy has the socket too, or before the socket has been fetched. */
@@ -284,8 +290,8 @@ export class KeptSockets {
 
 /** Whether clients can reach a kept socket. If the file of a unix socket is gone, Envoy has to bind a new one. */
 function isReachable({ url }: StaticListener): boolean {
-  const path = /^unix:\/\/(?!@)(.*)$/s.exec(url)?.[1];
-  return path === undefined || existsSync(resolveFromStartDirectory(path));
+  const path = getSocketFile(url);
+  return path === undefined || existsSync(path);
 }
 
 function closeDescriptor(fd: number): void {

@@ -6,10 +6,10 @@
  */
 
 import { Buffer } from "node:buffer";
-import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { SocketOption, StaticListener } from "../../core/model/sockets.ts";
 import { libc, SOCK_CLOEXEC, SOCK_STREAM } from "../system/libc.ts";
+import { getSocketFile } from "./socket_files.ts";
 
 const [SOL_SOCKET, SO_BUF_LOCK] = [1, 72];
 /** SO_SNDBUF, SO_RCVBUF and their privileged forms, with the bit of SO_BUF_LOCK that ends the kernel's own tuning. */
@@ -78,10 +78,10 @@ export function restoreProperties(
   if (others.some(({ backlog }) => backlog !== wanted.backlog)) {
     for (const fd of fds) libc().listen(fd, wanted.backlog ?? SYSTEM_BACKLOG);
   }
-  const path = /^unix:\/\/(?!@)(.*)$/s.exec(wanted.url)?.[1];
+  const path = getSocketFile(wanted.url);
   if (path === undefined || others.every(({ mode }) => mode === wanted.mode)) return;
   try {
-    Deno.chmodSync(resolveFromStartDirectory(path), wanted.mode ?? 0o777 & ~Deno.umask());
+    Deno.chmodSync(path, wanted.mode ?? 0o777 & ~Deno.umask());
   } catch {
     // The file was removed. The next Envoy binds a new socket, with the right mode.
   }

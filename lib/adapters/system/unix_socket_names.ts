@@ -23,6 +23,7 @@ import {
 
 export const AF_UNIX = 1;
 const BACKLOG = 128;
+const NOT_BOUND = [ECONNREFUSED, ENOENT, ENOTDIR];
 const O_PATH_CLOEXEC = 0o12000000;
 /** Maximum length of a unix socket name: `sun_path` has 108 bytes, including the terminating NUL. */
 export const MAX_SOCKET_NAME_BYTES = 107;
@@ -72,15 +73,37 @@ export function isListening(path: string): boolean {
   return new TextEncoder().encode(path).length <= MAX_SOCKET_NAME_BYTES && isBound(path, SOCK_STREAM | SOCK_NONBLOCK);
 }
 
+/** Whether a path certainly leads to no bound socket. A listener sees no connection, because the probe is a datagram. */
+export function isSocketFileDead(path: string): boolean {
+  using short = openShortName(path);
+  return withConnection(short.name, SOCK_DGRAM, (error) => NOT_BOUND.includes(error));
+}
+
+/** Connects to a socket file, and returns the process that last called listen(2) on it: 0 in another PID namespace. */
+export function findListeningPid(path: string): number | undefined {
+  const [SOL_SOCKET, SO_PEERCRED, credentials] = [1, 17, new Int32Array(3)];
+  using short = openShortName(path);
+  return withConnection(short.name, SOCK_STREAM | SOCK_NONBLOCK, (error, fd) => {
+    const size = Uint32Array.of(credentials.byteLength);
+    return error === 0 && libc().getsockopt(fd, SOL_SOCKET, SO_PEERCRED, credentials, size) === 0
+      ? credentials[0]
+      : undefined;
+  });
+}
+
 /** Tests whether a socket file is in use by connecting to it. No data is sent. */
 function isBound(path: string, type = SOCK_DGRAM): boolean {
+  return withConnection(path, type, (error) => ![...NOT_BOUND, EACCES].includes(error));
+}
+
+/** Calls `use` with the errno of connect(2), or 0, and with the socket, which is closed afterwards. */
+function withConnection<T>(path: string, type: number, use: (error: number, fd: number) => T): T {
   const { socket, connect, close } = libc();
   const address = encodeUnixAddress(path);
   const fd = socket(AF_UNIX, type | SOCK_CLOEXEC, 0);
   if (fd < 0) throw new Error(`cannot check whether ${path} is in use: cannot create a socket`);
   try {
-    if (connect(fd, address, address.length) === 0) return true;
-    return ![ECONNREFUSED, ENOENT, ENOTDIR, EACCES].includes(errno());
+    return use(connect(fd, address, address.length) === 0 ? 0 : errno(), fd);
   } finally {
     close(fd);
   }

@@ -60,7 +60,8 @@ export function pollHealth(b: StepBuilder, epoch: Epoch): void {
 
 /** Queries what the kernel shows about an epoch. */
 export function queryVitals(b: StepBuilder, { attempt, admin, plan }: Epoch): void {
-  b.addEffects({ kind: "query_vitals", attempt, admin, canStopAccepting: plan.canStopAccepting });
+  const { canStopAccepting, hasDynamicListeners, sockets } = plan;
+  b.addEffects({ kind: "query_vitals", attempt, admin, canStopAccepting, hasDynamicListeners, sockets });
 }
 
 /** Records the result of a /server_info request. */

@@ -1,7 +1,7 @@
 /**
  * Detects that the serving epoch is not accepting connections: its control plane has sent no listeners or removed them,
- * or another program called /drain_listeners or /healthcheck/fail. epochd only reports this, because shutdown managers
- * make those calls on purpose.
+ * a unix listener has lost its file, or another program called /drain_listeners or /healthcheck/fail. epochd only reports
+ * this, because shutdown managers make those calls on purpose.
  *
  * @module
  */
@@ -10,6 +10,7 @@ import type { Epoch, Identity } from "../model/epoch.ts";
 import type { AdminState, Inventory } from "../model/event.ts";
 import { lastKnownResources, queryLoadedResources, storeResourcesAndCheckIfXdsRejectionsCleared } from "./inventory.ts";
 import type { ListenerHealth, State } from "../model/state.ts";
+import type { Vitals } from "../model/health.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 
 /**
@@ -24,6 +25,7 @@ export type ListenerProblem =
   | "listeners_awaited"
   | "listeners_closed"
   | "listeners_removed"
+  | "socket_file_lost"
   | "health_failed";
 
 /** Returns why an epoch is not accepting connections, or undefined if it is. */
@@ -32,6 +34,7 @@ export function listenerProblem(state: State, epoch: Epoch): ListenerProblem | u
   if (listenerHealth?.attempt !== epoch.attempt) return undefined;
   if (listenerHealth.listeners !== "there") return `listeners_${listenerHealth.listeners}`;
   if (listenerHealth.misses >= MISSES_UNTIL_CLOSED) {
+    if (listenerHealth.lostSocketFile !== undefined) return "socket_file_lost";
     // Envoy still counts listeners closed by /drain_listeners as active (1.38 to 1.40).
     return lastKnownResources(state, epoch)?.last.listeners === 0 ? "listeners_removed" : "listeners_closed";
   }
@@ -46,10 +49,13 @@ export function delayReadinessUntilListeners(b: StepBuilder, epoch: Epoch): void
 }
 
 /** Updates the listener health from the epoch's listening sockets. */
-export function onListeningSockets(b: StepBuilder, epoch: Epoch, isListening: boolean | undefined): void {
-  if (isListening === undefined) return;
+export function onListeningSockets(b: StepBuilder, epoch: Epoch, vitals: Vitals): void {
   const listenerHealth = currentListenerHealth(b.state, epoch);
-  if (!isListening && !listenerHealth.hasListened) return;
+  const lostSocketFile = vitals.isListening === false ? undefined : vitals.lostSocketFile;
+  // The files are visible even if Envoy's descriptors are not.
+  if ((vitals.isListening ?? lostSocketFile ?? listenerHealth.lostSocketFile) === undefined) return;
+  if (vitals.isListening === false && !listenerHealth.hasListened) return;
+  const isListening = vitals.isListening !== false && lostSocketFile === undefined;
   const misses = isListening ? 0 : listenerHealth.misses + 1;
   // Envoy's listener count shows whether the control plane removed the listeners or another program closed them.
   if (misses === 1) queryLoadedResources(b, epoch);
@@ -57,6 +63,7 @@ export function onListeningSockets(b: StepBuilder, epoch: Epoch, isListening: bo
     ...listenerHealth,
     hasListened: true,
     misses,
+    lostSocketFile,
     ...(isListening ? { listeners: "there" } : {}),
   });
 }
@@ -110,7 +117,9 @@ function setListenerHealth(b: StepBuilder, epoch: Epoch, listenerHealth: Listene
   const why = listenerProblem(b.state, epoch);
   if (why === before || why === "listeners_unasked") return;
   if (why === "listeners_awaited") return b.report({ kind: "listeners_awaited", epoch: epoch.number });
-  if (why !== undefined) return b.report({ kind: "epoch_withdrawn", epoch: epoch.number, why });
+  if (why !== undefined) {
+    return b.report({ kind: "epoch_withdrawn", epoch: epoch.number, why, path: listenerHealth.lostSocketFile });
+  }
   // Do not report the listeners as restored when the epoch gets its very first one.
   const isFirst = before === "listeners_unasked" || before === "listeners_awaited";
   if (!isFirst) b.report({ kind: "epoch_restored", epoch: epoch.number });

@@ -6,6 +6,7 @@
 
 import type { AdminAddress, Plan } from "./epoch.ts";
 import type { TimerName } from "./event.ts";
+import type { WatchedPlan } from "./health.ts";
 import type { PeerQuery, Published } from "./peer_observation.ts";
 import type { Inputs, Overrides } from "./inputs.ts";
 
@@ -92,13 +93,7 @@ export type Effect =
   | { readonly kind: "query_traffic"; readonly attempt: number; readonly admin: AdminAddress }
   | { readonly kind: "query_connections"; readonly attempt: number; readonly admin: AdminAddress }
   /** Check an epoch's process and sockets. This works without its admin endpoint. */
-  | {
-    readonly kind: "query_vitals";
-    readonly attempt: number;
-    readonly admin: AdminAddress;
-    /** See `Plan.canStopAccepting`. */
-    readonly canStopAccepting?: true;
-  }
+  | ({ readonly kind: "query_vitals"; readonly attempt: number; readonly admin: AdminAddress } & WatchedPlan)
   /** `fail_health`: POST /healthcheck/fail. `listeners`: POST /drain_listeners?graceful. */
   | {
     readonly kind: "drain";

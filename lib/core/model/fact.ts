@@ -209,7 +209,9 @@ export type Fact =
   | {
     readonly kind: "epoch_withdrawn";
     readonly epoch: number;
-    readonly why: "listeners_closed" | "listeners_removed" | "health_failed";
+    readonly why: "listeners_closed" | "listeners_removed" | "socket_file_lost" | "health_failed";
+    /** The lost socket file. */
+    readonly path?: string;
   }
   | { readonly kind: "listeners_awaited"; readonly epoch: number }
   | { readonly kind: "update_rejected"; readonly epoch: number; readonly subscriptions: readonly string[] }

@@ -4,6 +4,11 @@
  * @module
  */
 
+import type { Plan } from "./epoch.ts";
+
+/** The part of a plan that the check of its vitals needs. */
+export type WatchedPlan = Pick<Plan, "canStopAccepting" | "hasDynamicListeners" | "sockets">;
+
 /** A time in which an Envoy has left clients waiting, according to the kernel. */
 export interface Stall {
   /**
@@ -22,6 +27,8 @@ export interface Stall {
 export interface Vitals {
   /** Whether the Envoy holds a listening socket other than its admin's. Absent if that is unknown. */
   readonly isListening?: boolean;
+  /** The path of a unix listener whose file is gone, or leads to another socket. */
+  readonly lostSocketFile?: string;
   /** The worst current stall. Absent if none is visible. */
   readonly stall?: Stall;
 }

@@ -267,8 +267,10 @@ export interface ListenerHealth {
    * True once the epoch has had a listening socket. An epoch that never had one is not reported as having closed it.
    */
   readonly hasListened: boolean;
-  /** The number of consecutive checks that found no listening socket. */
+  /** The number of consecutive checks that found no listening socket, or a lost socket file. */
   readonly misses: number;
+  /** See `Vitals`. Absent if the epoch has closed all listeners. */
+  readonly lostSocketFile?: string;
   readonly hasFailedHealth: boolean;
 }
 

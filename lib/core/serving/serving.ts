@@ -45,7 +45,7 @@ export function handleServing(b: StepBuilder, phase: Serving, event: Event): voi
       return recordAdminResponse(b, phase.epoch, event.response);
     case "vitals":
       if (event.attempt !== phase.epoch.attempt) return;
-      onListeningSockets(b, phase.epoch, event.isListening);
+      onListeningSockets(b, phase.epoch, event);
       return recordStall(b, phase.epoch, event.stall);
     case "inventory":
       // A response to a request sent before LIVE describes an unfinished start.

@@ -180,6 +180,9 @@ function statusNote(state: State): string | undefined {
     if (problem === "listeners_closed") return "another program closed its listeners, connections are refused";
     if (problem === "listeners_awaited") return "the control plane has not sent a listener yet";
     if (problem === "listeners_removed") return "the control plane removed all listeners, connections are refused";
+    if (problem === "socket_file_lost") {
+      return `its socket file ${state.listenerHealth?.lostSocketFile} is gone, replaced or closed`;
+    }
     if (problem === "health_failed") return "another program failed its health check";
   }
   const older = state.draining.find(({ isOfOlderPod }) => isOfOlderPod);

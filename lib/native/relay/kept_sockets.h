@@ -4,8 +4,9 @@
  * The copies of one address are in the order of the workers.
  */
 #include <arpa/inet.h>
+#include <sys/stat.h>
 
-enum { MAX_URL_BYTES = 128 };
+enum { MAX_URL_BYTES = 128, MAX_PIPE_PATH_BYTES = 2 * MAX_URL_BYTES };
 
 static struct kept_socket {
   int fd;
@@ -56,14 +57,32 @@ static const uint8_t *read_socket_url(const uint8_t *request, size_t size, char 
   return at + 2 + at[1];
 }
 
+/* Writes the path of the socket file in a URL, as seen from this process. Returns its length, or -1 for another URL. */
+static int format_pipe_path(const char *url, char *path) {
+  if (strncmp(url, "unix://", 7) != 0 || url[7] == '@') return -1;
+  return url[7] == '/' ? snprintf(path, MAX_PIPE_PATH_BYTES, "%s", url + 7)
+                       : snprintf(path, MAX_PIPE_PATH_BYTES, "/proc/%d/cwd/%s", (int)envoy_pid, url + 7);
+}
+
+static bool stat_pipe(const char *url, struct stat *info) {
+  char path[MAX_PIPE_PATH_BYTES];
+  return format_pipe_path(url, path) >= 0 && stat(path, info) == 0;
+}
+
+/* Envoy compares paths as text. For /var/run/a after /run/a, it would bind again and so unlink its predecessor's file. */
+static bool is_same_socket(const char *url, const char *other_url) {
+  struct stat one, other;
+  return strcmp(url, other_url) == 0 ||
+         (stat_pipe(url, &one) && stat_pipe(other_url, &other) && one.st_dev == other.st_dev && one.st_ino == other.st_ino);
+}
+
 /* Whether a PassListenSocket request names a unix socket whose file no longer leads to it. Envoy must then bind a new one. */
 static bool is_unreachable_pipe(const uint8_t *request, size_t size) {
-  char url[MAX_URL_BYTES] = {0}, path[2 * MAX_URL_BYTES];
-  if (read_socket_url(request, size, url) == NULL || strncmp(url, "unix://", 7) != 0 || url[7] == '@') return false;
+  char url[MAX_URL_BYTES] = {0}, path[MAX_PIPE_PATH_BYTES];
+  if (read_socket_url(request, size, url) == NULL) return false;
   struct sockaddr_un address = {.sun_family = AF_UNIX};
-  int length = url[7] == '/' ? snprintf(path, sizeof path, "%s", url + 7)
-                             : snprintf(path, sizeof path, "/proc/%d/cwd/%s", (int)envoy_pid, url + 7);
-  if ((size_t)length >= sizeof address.sun_path) return false;
+  int length = format_pipe_path(url, path);
+  if (length < 0 || (size_t)length >= sizeof address.sun_path) return false;
   memcpy(address.sun_path, path, (size_t)length);
   /* A datagram socket gets EPROTOTYPE from a stream socket that is in use, and Envoy sees no connection. */
   int fd = socket(AF_UNIX, SOCK_DGRAM, 0);
@@ -88,7 +107,7 @@ static int copy_kept_socket(const uint8_t *request, size_t size) {
   }
   /* Any further field, such as a network namespace, makes it another socket. */
   for (size_t i = 0; at == end && i < kept_socket_count; i++) {
-    if (strcmp(kept_sockets[i].url, url) == 0 && worker-- == 0) return dup(kept_sockets[i].fd);
+    if (is_same_socket(url, kept_sockets[i].url) && worker-- == 0) return dup(kept_sockets[i].fd);
   }
   return -1;
 }

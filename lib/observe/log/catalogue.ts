@@ -31,6 +31,8 @@ const withdrawnText = {
     `another program closed the listeners of epoch ${epoch} through the admin interface; new connections are refused`,
   listeners_removed: (epoch: number) =>
     `the control plane removed all listeners of epoch ${epoch}; new connections are refused`,
+  socket_file_lost: (epoch: number, path = "") =>
+    `the socket file ${path} no longer leads to epoch ${epoch}; \`epochd restart\` binds it again, unless another process listens there`,
   health_failed: (epoch: number) =>
     `another program failed the health check of epoch ${epoch} through the admin interface; the service is not ready`,
 } as const;
@@ -390,8 +392,8 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   epoch_withdrawn: {
     level: "error",
-    fields: { epoch: "number", why: "text" },
-    message: (fact) => withdrawnText[fact.why](fact.epoch),
+    fields: { epoch: "number", why: "text", path: "path" },
+    message: (fact) => withdrawnText[fact.why](fact.epoch, fact.path),
   },
   listeners_awaited: {
     level: "warn",

@@ -143,12 +143,12 @@ export class EffectRunner {
         );
       }
       case "query_vitals": {
-        const { attempt, admin, canStopAccepting } = effect;
+        const { attempt, admin } = effect;
         return this.#runQueryOrReplaceQueuedOne(`vitals ${attempt}`, async () => {
           const pid = this.#getEnvoyPid(attempt);
           if (pid === undefined) return;
           const sentAtMs = this.clock.nowMs();
-          const vitals = await this.ports.vitals.read(pid, admin, canStopAccepting);
+          const vitals = await this.ports.vitals.read(pid, admin, effect);
           this.submit({ kind: "vitals", attempt, sentAtMs, ...vitals });
         });
       }

@@ -15,7 +15,7 @@ import type {
   SuccessorCheckResult,
   ValidationShortcut,
 } from "../../core/model/event.ts";
-import type { Vitals } from "../../core/model/health.ts";
+import type { Vitals, WatchedPlan } from "../../core/model/health.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
 import type { PeerObservation, PeerQuery, Published } from "../../core/model/peer_observation.ts";
 import type { ChildSignal, PreflightRequest } from "../../core/model/effect.ts";
@@ -125,9 +125,9 @@ export interface SharedMemorySegment {
   clearInitializingFlag(): Promise<RepairOutcome>;
 }
 
-/** Reads what the kernel shows about the serving Envoy. See `Plan.canStopAccepting`. */
+/** Reads what the kernel shows about the serving Envoy. */
 export interface VitalsReader {
-  read(pid: number, admin: AdminAddress, canStopAccepting?: boolean): Promise<Vitals>;
+  read(pid: number, admin: AdminAddress, plan: WatchedPlan): Promise<Vitals>;
 }
 
 /** Saves what the next supervisor of the state directory needs. */
