@@ -83,7 +83,7 @@ Deno.test("a bad bootstrap is rolled back on the first host, whoever applied it"
     assert.deepEqual([await describeFiles(first), countHandoffs(others)], before);
   }
   // `epochd validate` has kept the invalid file from being installed.
-  assert.deepEqual(findEvents(hosts[1].epochd, "preflight_refused", "trigger_dropped"), []);
+  assert.deepEqual(hosts[1].epochd.log.events.filter(({ refusal }) => refusal === "bootstrap_invalid"), []);
 });
 
 Deno.test("a failed or unreachable host lets its batch finish, and stops the next", NEEDS_ANSIBLE, async () => {
@@ -117,7 +117,7 @@ Deno.test("a change that was decided before the run still fails it", NEEDS_ANSIB
   assert.deepEqual(await fetchGenerations(hosts), ["first", "first", "bad"]);
   // The undo of another change must not bring the rolled-back file into service.
   rolledBack.offer(INVALID);
-  await assertPlaybook(runPlaybook([rolledBack]), 2, /no_such_field/);
+  await assertPlaybook(runPlaybook([rolledBack], "-e", "validate_bootstrap=false"), 2, /no_such_field/);
   assert.equal(findEvents(rolledBack.epochd, "epoch_spawned").length, 3);
 });
 
