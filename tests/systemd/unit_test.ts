@@ -5,9 +5,11 @@
  */
 import assert from "node:assert/strict";
 import { copyEpochdWithPatchedVersion } from "../compiled/upgrade_fixture.ts";
-import { assertNoFailures } from "../integration/fixture.ts";
+import { assertNoFailures, assertStreamCompletes, makeAccessLogBootstrapEdit } from "../integration/fixture.ts";
 import { type BootstrapOptions, bootstrapText } from "../support/envoy/bootstrap.ts";
 import { freePort, freePorts } from "../support/ports.ts";
+import { holdStream } from "../support/traffic/held_stream.ts";
+import { fetchOnce } from "../support/traffic/http_client.ts";
 import { startTraffic } from "../support/traffic/traffic.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
 import { until } from "../support/until.ts";
@@ -209,4 +211,45 @@ Deno.test({
     );
     await context.step(`the score is ${figure}`, () => assert.ok(figure < 4));
   },
+});
+
+test("the logrotate example makes every epoch reopen its log, also one that the previous epochd drains", async () => {
+  const { here, port, ports } = await startHostWithUpstream();
+  await using _ = here;
+  const run = async (script: string) => {
+    const { code, stdout, stderr } = await here.run("sh", "-ec", script);
+    assert.equal(code, 0, `${script}: ${stdout}${stderr}`);
+    return stdout;
+  };
+  const path = "/var/log/envoy/access.log";
+  const rotate = () => run("logrotate --force --state /run/logrotate.state /etc/logrotate.d/envoy");
+  Deno.writeTextFileSync(here.bootstrapPath, bootstrapText({ ...ports, change: makeAccessLogBootstrapEdit({ path }) }));
+  await run(`mount -t tmpfs -o mode=755 tmpfs /var/log
+    install -m 644 ${unitDir}/../logrotate/envoy /etc/logrotate.d/
+    printf '[Service]\\nLogsDirectory=envoy\\n' > /etc/systemd/system/epochd.service.d/logs.conf
+    sed -i 's/^    cross_pod: true/&\\n    envoy_args: [-l, info]/' /etc/epochd/epochd.yaml
+    systemctl daemon-reload
+    systemctl start epochd`);
+  const streams = [];
+  for (const command of [`${EPOCHD} upgrade --to ${EPOCHD}`, "systemctl reload epochd"]) {
+    streams.push(holdStream({ target: { port } }));
+    await streams.at(-1)!.opened;
+    await run(command);
+  }
+  await fetchOnce({ port }, { path: "/before" });
+  await until("the log is not empty", () => run(`grep before ${path}`), { everyMs: 200 });
+  await rotate();
+  const listSignalledPids = () => new Set(here.log().match(/\d+(?=\]\[info\].*caught SIGUSR1)/g));
+  await until("each Envoy has received the signal", () => listSignalledPids().size === 3);
+  await fetchOnce({ port }, { path: "/after" });
+  for (const stream of streams) await assertStreamCompletes(stream);
+  await run("systemctl stop epochd");
+  const listRequests = async (file: string) => (await run(`cat ${file}`)).match(/(?<=^request \/)\w+/gm)?.sort();
+  assert.deepEqual([await listRequests(`${path}.1`), await listRequests(path)], [["before"], [
+    "after",
+    "stream",
+    "stream",
+  ]]);
+  // A stopped unit is no error.
+  await rotate();
 });

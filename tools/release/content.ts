@@ -59,6 +59,7 @@ async function listSystemdFiles(): Promise<readonly ReleaseFile[]> {
     generatedFile(undefined, unit.replaceAll("/usr/local/bin/", "/usr/bin/"), "/usr/lib/systemd/system/epochd.service"),
     copiedFile(join(folder, "epochd.sysusers.conf"), "systemd/epochd.sysusers.conf", "/usr/lib/sysusers.d/epochd.conf"),
     copiedFile(join(folder, "epochd.yaml"), "systemd/epochd.yaml", "/etc/epochd/epochd.yaml"),
+    copiedFile(join(projectDir, "deploy/logrotate/envoy"), "logrotate/envoy", `${DOC}/logrotate/envoy`),
   ];
 }
 

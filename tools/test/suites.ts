@@ -63,7 +63,7 @@ export const SUITES: readonly Suite[] = [
     needs: { root: true, packages: ["busybox-static", "docker-compose", "docker.io"] },
   },
   { name: "ansible", group: "system", needs: { packages: ["ansible-core"] } },
-  { name: "systemd", group: "system", needs: { root: true, packages: ["systemd"] } },
+  { name: "systemd", group: "system", needs: { root: true, packages: ["logrotate", "systemd"] } },
   { name: "docs", group: "system", needs: { root: true, packages: ["curl", "iproute2", "systemd"] } },
   { name: "contract", group: "system" },
   { name: "differential", group: "system", needs: { packages: ["openssl"] } },
