@@ -82,7 +82,7 @@ function listWarnings(bootstrap: BootstrapSockets): readonly string[] {
  * Puppet appends to the final name, and Ansible replaces it.
  */
 async function inferMissingExtension(path: string): Promise<string | undefined> {
-  const [, extension, suffix] = /^.*(\.(?:ya?ml|json|pb_text|pb))(?![a-z])(.*)$/i.exec(basename(path)) ?? [];
+  const [, extension, suffix] = /^.*(\.(?:ya?ml|json|pb_text|pb$))(?![a-z])(.*)$/i.exec(basename(path)) ?? [];
   if (extension !== undefined) return suffix === "" ? undefined : extension;
   const text = await readText(path).catch(() => "");
   if (/^\s*\{\s*"/.test(text)) return undefined;

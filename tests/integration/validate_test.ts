@@ -53,6 +53,7 @@ Deno.test("validate reads each format under a temporary name, unless epochd.yaml
   const cases = [
     ["source", yaml, ".yaml"],
     ["envoy.yaml20261231-412-1x9k2b", yaml, ".yaml"],
+    ["tmp.pb3Xk9aQ2z", yaml, ".yaml"],
     ["tmp.a1", bootstrapText({ listenPort: 1 }, ".json"), undefined],
     ["tmp.a2", 'node {\n  id: "a"\n}\n', ".pb_text"],
     ["tmp.a3", "\n\x03\n\x01a", ".pb"],
