@@ -27,7 +27,7 @@ export class WriteTracker implements Disposable {
 
   onWrite(): void {
     this.#writes++;
-    this.#openSinceMs ??= performance.now();
+    if (this.#openSinceMs === undefined && !hasExplicitMtime(this.path)) this.#openSinceMs = performance.now();
   }
 
   /** Call this when the writer has closed the file, or the path leads to another one. */
@@ -44,7 +44,7 @@ export class WriteTracker implements Disposable {
       const result = await read();
       this.flushEvents();
       const digest = "digest" in result ? String(result.digest) : undefined;
-      // A change of the mtime alone counts as a write too, and no close follows it.
+      // Setting only the mtime to the current time looks like a write, and no close follows it.
       const isKnown = digest !== undefined && digest === this.#completeDigest;
       if (isKnown || (this.#openSinceMs === undefined && (this.#writes === writes || isOverdue()))) {
         this.#completeDigest = digest;
@@ -60,6 +60,16 @@ export class WriteTracker implements Disposable {
   [Symbol.dispose](): void {
     trackers.delete(this);
     this.onWriteEnded();
+  }
+}
+
+/** A write sets both times, but a tool that restores only the mtime causes the same event. Deno's ctime is in seconds. */
+function hasExplicitMtime(path: string): boolean {
+  try {
+    const { mtime, ctime } = Deno.statSync(path);
+    return Math.abs(Number(mtime) - Number(ctime)) > 2_000;
+  } catch {
+    return false;
   }
 }
 

@@ -193,12 +193,15 @@ Deno.test("a read of a watched file waits for its writer's close, or for a renam
   strictEqual(watched.reports.length, 3);
 });
 
-Deno.test("a write event without a close does not hold up unchanged content", async () => {
+Deno.test("a write event without a close is ignored if only the mtime was set", async () => {
   await using dir = tempDir();
   using watched = new WatchRecorder(dir.write("envoy.yaml", "one"));
   await watched.waitForContent("one");
   assert(new Deno.Command("touch", { args: ["-m", "-c", watched.path] }).outputSync().success);
   strictEqual((await readAndHashFile(watched.path)).kind, "read");
+  replaceByRename(dir, "envoy.yaml", "two");
+  assert(new Deno.Command("touch", { args: ["-m", "-c", "-d", "2020-01-01", watched.path] }).outputSync().success);
+  await watched.waitForContent("two");
 });
 
 Deno.test("a file watch survives its directory being removed, recreated or replaced", async () => {
