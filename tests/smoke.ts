@@ -23,6 +23,7 @@ export const SMOKE_TESTS: Readonly<Record<string, readonly string[]>> = {
   ],
   "integration/features/features_test.ts": ["Envoy 1.40.2 hot restarts"],
   "integration/envoy_arguments_test.ts": ["Envoy runs from the validated snapshot"],
+  "integration/operations/certificates_test.ts": ["without watch_files"],
   "integration/ready_test.ts": ["the ready marker appears at LIVE", "the ready marker goes stale"],
   "integration/triggers/coalescing_test.ts": ["edits made while the successor initialises", "at max_draining_epochs"],
   "integration/triggers/draining_test.ts": ["--pre-drain-delay fails health checks"],

@@ -7,8 +7,14 @@
 import { checkAddressesBindable } from "../adapters/preflight/address_check.ts";
 import { EnvoyAdmin } from "../adapters/envoy/admin.ts";
 import { describeHealthCheckPauses } from "../adapters/bootstrap/health_checks.ts";
-import { queryListenerAddresses, toListenerAddress } from "../adapters/envoy/listener_addresses.ts";
+import {
+  isSocketFileAddress,
+  queryListenerAddresses,
+  toListenerAddress,
+} from "../adapters/envoy/listener_addresses.ts";
 import { findMissingAddresses, findMissingPermissions } from "../adapters/preflight/cold_start.ts";
+import type { BootstrapSockets } from "../adapters/preflight/bootstrap.ts";
+import { checkSocketPathsUnchanged } from "../adapters/preflight/socket_paths.ts";
 import { EnvoyVitals } from "../adapters/envoy/vitals.ts";
 import { getAddedAdminPath } from "../adapters/bootstrap/admin_address.ts";
 import { describeBlockedPathLoss, RestrictedAdminIdentity } from "../adapters/envoy/restricted_admin.ts";
@@ -58,6 +64,7 @@ export interface AssemblyOptions
   readonly self: SupervisorIdentity;
   /** Shared by all services, so that each binary is checked only once. */
   readonly checks: EnvoyChecks;
+  readonly getServingEpoch: () => Epoch | undefined;
   readonly watchFiles: EnvoyPreflightOptions["watchFiles"];
 }
 
@@ -201,9 +208,7 @@ export class ServiceAdapters {
       checks,
       checkFirstStart: (readLayout) => this.#checkFirstStart(readLayout),
       checkJoin: () => this.#segment.checkSegmentOwnedByThisUser(),
-      checkInheritable: (listeners) =>
-        this.#relays.keptSockets.checkInheritable(listeners) ??
-          this.#relays.adminListeners.checkFilesNotTaken(listeners),
+      checkInheritable: (bootstrap) => this.#checkInheritable(bootstrap),
       checkHandoff: () => this.#segment.checkSegmentNotDeleted(),
       checkBindable: (addresses, executable) => this.#checkBindable(addresses, executable),
       fingerprint: crossPod ? fingerprintExecutable : undefined,
@@ -255,6 +260,15 @@ export class ServiceAdapters {
     // instead of hot restarting. Report the user mismatch, not just that the base ID is in use.
     const isJoinMissed = this.config.crossPod && obstacle?.name === "base_id_held";
     return (isJoinMissed ? await segment.checkSegmentOwnedByThisUser() : undefined) ?? obstacle;
+  }
+
+  async #checkInheritable(next: BootstrapSockets): Promise<Refusal | undefined> {
+    const { adminListeners, keptSockets } = this.#relays;
+    const serving = this.options.getServingEpoch();
+    const addresses = serving?.plan.hasDynamicListeners && await queryListenerAddresses(this.#admin, serving);
+    const urls = addresses?.filter(isSocketFileAddress).map((path) => `unix://${path}`) ?? [];
+    return keptSockets.checkInheritable(next.listeners) ?? adminListeners.checkFilesNotTaken(next.listeners) ??
+      checkSocketPathsUnchanged(urls.filter((url) => !keptSockets.has(url)), next);
   }
 
   #checkBindable(addresses: readonly StaticAddress[], executable: string): Promise<Refusal | undefined> {

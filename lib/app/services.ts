@@ -304,6 +304,7 @@ export class Services implements RunningServices {
         this.log.supervisor(fact);
       },
       checks: this.#checks,
+      getServingEpoch: () => this.#entries.get(name)?.service.newest,
       watchFiles: (plan, files) => this.#entries.get(name)?.watches.onPreflight(plan, files),
       journal: this.getJournal(config.stateDir),
       history: this.getJournal(),

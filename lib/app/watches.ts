@@ -9,8 +9,8 @@ import { desiredPlan, FILE_INPUTS, type Inputs, type WatchedFile } from "../core
 import { listContentInUse } from "../core/desired/plans.ts";
 import { ServiceContents } from "../adapters/rollback/contents.ts";
 
-/** How long a preflight waits for the referenced files to be read. */
-const POLL_TIMEOUT_MS = 2_000;
+/** How long a preflight waits for the referenced files to be read. That includes the wait for a writer. */
+const POLL_TIMEOUT_MS = 10_000;
 
 /**
  * Observes one service's files, and submits their changes to the service. They are observed even if their changes are
@@ -71,13 +71,17 @@ export class Watches {
   /**
    * Records the files that a plan names, and polls all files. Without inotify, a change would otherwise be noticed after
    * the spawn, and seem to be missing from the epoch that has loaded it.
+   *
+   * @returns The problem of a file that is still being written.
    */
-  async onPreflight(plan: Inputs, files: readonly ReferencedFile[]): Promise<void> {
+  async onPreflight(plan: Inputs, files: readonly ReferencedFile[]): Promise<string | undefined> {
     const inUse = listContentInUse(this.service.state, "bootstrap");
     const others = this.#named.filter((one) => inUse.includes(one.plan.bootstrap) && !namesSameFiles(one.plan, plan));
     this.#named = [...others, { plan, files }];
     this.#followPlans(this.service.newest === undefined ? plan : undefined);
-    if (this.#referenced !== undefined) await resolveWithin(this.#referenced.poll(), POLL_TIMEOUT_MS);
+    // Clients are waiting for a start.
+    if (this.#referenced === undefined || this.service.newest === undefined) return undefined;
+    return await resolveWithin(this.#referenced.poll(), POLL_TIMEOUT_MS);
   }
 
   close(): void {

@@ -168,7 +168,7 @@ Deno.test("the service is not Ready while the file of a unix listener is gone or
   await waitForCheck(epochd, 0);
 });
 
-Deno.test("the lost file of a listener from LDS counts only until LDS removes that listener", async () => {
+Deno.test("an LDS listener cannot get another path to its file, whose loss counts until LDS removes it", async () => {
   await using fixture = createFixture();
   const { directory } = fixture;
   const [path, lds] = [directory.at("listener"), directory.at("lds.json")];
@@ -182,6 +182,13 @@ Deno.test("the lost file of a listener from LDS counts only until LDS removes th
   });
   const epochd = await fixture.start();
   await waitForCheck(epochd, 0);
+  Deno.symlinkSync(".", directory.at("link"));
+  const text = Deno.readTextFileSync(lds);
+  Deno.writeTextFileSync(lds, text.replace(path, directory.at("link/listener")));
+  assert.equal((await epochd.command("restart")).code, 1);
+  assert.equal((await epochd.waitForEvent("handoff_failed")).refusal, "socket_not_inheritable");
+  Deno.writeTextFileSync(lds, text);
+  await run(epochd, "restart");
   Deno.removeSync(path);
   assert.equal((await epochd.waitForEvent("epoch_withdrawn")).path, path);
   publish();

@@ -5,17 +5,10 @@
  * @module
  */
 
-import { readTextSync } from "../../base/content.ts";
 import { formatDuration } from "../../base/duration.ts";
-import {
-  asJsonObject,
-  asObjectList,
-  getProtoDurationMs,
-  getProtoField,
-  type JsonObject,
-} from "../../base/proto_json.ts";
+import { asObjectList, getProtoDurationMs, getProtoField, type JsonObject } from "../../base/proto_json.ts";
 import type { ReferencedFile } from "./referenced_files.ts";
-import { parseConfigFile } from "./resource_files.ts";
+import { readResources } from "./resource_files.ts";
 
 const DEFAULT_NO_TRAFFIC_INTERVAL_MS = 60_000;
 const MAX_NAMED_CLUSTERS = 5;
@@ -64,12 +57,5 @@ export function describeHealthCheckPauses(
 }
 
 function readCheckedResources({ path, hasResources }: ReferencedFile): readonly JsonObject[] {
-  try {
-    const text = hasResources ? readTextSync(path) : "";
-    if (!/health_?checks/i.test(text)) return [];
-    return asObjectList(parseConfigFile(text, path)?.resources).map((one) => asJsonObject(one.resource) ?? one);
-  } catch {
-    // A preflight reports the file.
-    return [];
-  }
+  return hasResources ? readResources(path, (text) => /health_?checks/i.test(text)) : [];
 }

@@ -7,10 +7,9 @@
 import { globSync } from "node:fs";
 import { basename, dirname } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { readTextSync } from "../../base/content.ts";
 import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 import { asJsonObject, getProtoField, type JsonObject } from "../../base/proto_json.ts";
-import { canHaveFileSource, getConfigSourcePath, parseConfigFile } from "./resource_files.ts";
+import { canHaveFileSource, getConfigSourcePath, readResources } from "./resource_files.ts";
 
 /** A file that a bootstrap refers to, directly or through a file-based xDS resource. Paths are absolute. */
 export interface ReferencedFile {
@@ -80,16 +79,11 @@ export function addNestedFiles(named: readonly ReferencedFile[], read = readName
   return mergeByPath(found);
 }
 
-/** Lists the files that an xDS file names. One that cannot be read or parsed names none, and a preflight reports it. */
+/** Lists the files that an xDS file names. One that cannot be read or parsed names none. */
 export function readNamedFiles(path: string): readonly ReferencedFile[] {
-  try {
-    const text = readTextSync(path);
-    // Parsing blocks the event loop for about 1 ms per kilobyte, and endpoints can change every second.
-    const mayNameFiles = INPUT_FIELD.test(text) || /dynamic_?module/i.test(text) || canHaveFileSource(text);
-    return mayNameFiles ? listNamedFiles([parseConfigFile(text, path)]) : [];
-  } catch {
-    return [];
-  }
+  return listNamedFiles(
+    readResources(path, (text) => INPUT_FIELD.test(text) || /dynamic_?module/i.test(text) || canHaveFileSource(text)),
+  );
 }
 
 function* listOwnFiles(node: Node): Generator<ReferencedFile> {

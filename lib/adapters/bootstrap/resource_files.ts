@@ -6,7 +6,7 @@
 
 import { readTextSync } from "../../base/content.ts";
 import { describeError, isNotFoundError } from "../../base/errors.ts";
-import { asJsonObject, getProtoField, type JsonObject } from "../../base/proto_json.ts";
+import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../../base/proto_json.ts";
 import { parseBootstrapYaml } from "./bootstrap_yaml.ts";
 
 /** The result of reading an xDS file. */
@@ -51,6 +51,22 @@ export function readResourceFile(path: string): ResourceFile {
   }
   const response = parseConfigFile(text, path);
   return response === undefined ? { kind: "unparsed", text } : { kind: "parsed", text, response };
+}
+
+/**
+ * Returns the resources of an xDS file without their wrappers. Returns none if it cannot be read or parsed, which a
+ * preflight reports.
+ *
+ * @param isRelevant Tests the text first, because parsing blocks the event loop for about 1 ms per kilobyte.
+ */
+export function readResources(path: string, isRelevant: (text: string) => boolean): readonly JsonObject[] {
+  try {
+    const text = readTextSync(path);
+    const resources = isRelevant(text) ? parseConfigFile(text, path)?.resources : [];
+    return asObjectList(resources).map((one) => asJsonObject(one.resource) ?? one);
+  } catch {
+    return [];
+  }
 }
 
 /**

@@ -7,7 +7,7 @@
 import type { WatchedContent } from "../../runtime/service/ports.ts";
 import { buildStatKey, type FileContent, hashFile, readAndHashFile } from "../../base/content.ts";
 import type { BinaryDigests, BinaryInspection } from "./binary_digests.ts";
-import { type ChangeListener, type FileChange, flushInotifyEvents, watchDirectories } from "../system/inotify.ts";
+import { type ChangeListener, flushInotifyEvents, watchDirectories } from "../system/inotify.ts";
 import { isMountPoint } from "../system/mounts.ts";
 import { findWatchPoints, hasSameDirectories, type WatchPoints } from "./watch_points.ts";
 import { describeError } from "../../base/errors.ts";
@@ -79,12 +79,6 @@ type WatchSettings = Required<Omit<ContentWatchOptions, "binaries" | "onRead" | 
   readonly checks: TaskQueue;
 };
 
-/** An inotify event for a file, or for a symlink that leads to it. */
-export interface FileEvent {
-  readonly path: string;
-  readonly change: FileChange;
-}
-
 /** The watch of one file. */
 export interface FileWatch {
   /** Checks the file now, and resolves once any change has been reported. */
@@ -92,8 +86,8 @@ export interface FileWatch {
   close(): void;
 }
 
-/** Receives a watched file's new content. `lastChange` is the event that brought it, unless a poll has found it. */
-export type ContentListener = (content: Content, lastChange?: FileEvent) => void;
+/** Receives a watched file's new content. `serial` is of the inotify event that brought it, unless a poll has found it. */
+export type ContentListener = (content: Content, serial?: number) => void;
 
 /** Watches files. Each watch reports the file's digest once at the start and again whenever the content changes. */
 export class ContentWatch implements WatchedContent {
@@ -174,7 +168,7 @@ class PathWatch {
   #queuedCheck: "event" | "poll" | undefined;
   #lastStat = "";
   #reported: Content | undefined;
-  #lastChange: FileEvent | undefined;
+  #lastSerial: number | undefined;
   #moves = 0;
   readonly #writes: WriteTracker;
 
@@ -259,14 +253,14 @@ class PathWatch {
     old?.close();
   }
 
-  readonly #onEvent: ChangeListener = (path, change) => {
+  readonly #onEvent: ChangeListener = (path, change, serial) => {
     const { paths, directories, target } = this.#points;
     if (this.#closed || (path !== undefined && !paths.has(path) && !directories.has(path))) return;
     if (change === "written" && path === target) this.#writes.onWrite();
     // An overflow may have dropped the close.
     else if (change !== undefined || path === undefined) this.#writes.onWriteEnded();
     if (change === "moved") this.#moves++;
-    if (path && change && change !== "closed" && change !== "removed") this.#lastChange = { path, change };
+    if (change === "moved" || change === "created" || change === "written") this.#lastSerial = serial;
     this.#runOrQueueChangeCheck("event");
   };
 
@@ -305,8 +299,8 @@ class PathWatch {
     // Store the stat from before the read, so that the next check detects a change made during the read.
     const isRewritten = this.options.reportsRewrites && stat !== this.#lastStat;
     this.#lastStat = stat;
-    const last = this.#lastChange;
-    this.#lastChange = undefined;
+    const last = this.#lastSerial;
+    this.#lastSerial = undefined;
     if (this.#reported !== undefined && isSameContent(content, this.#reported) && !isRewritten) return;
     this.#reported = content;
     this.report(content, last);

@@ -21,7 +21,6 @@ import type { ReferencedFile } from "../bootstrap/referenced_files.ts";
 import type { StaticAddress } from "../bootstrap/static_addresses.ts";
 import type { BootstrapContent, Snapshots } from "../bootstrap/snapshots.ts";
 import { toConnectableAddress } from "../bootstrap/admin_address.ts";
-import type { StaticListener } from "../../core/model/sockets.ts";
 import type { PreflightRequest } from "../../core/model/effect.ts";
 import { BinaryFinder } from "../rollback/binary_finder.ts";
 import { type Inputs, NO_CONTENT } from "../../core/model/inputs.ts";
@@ -39,8 +38,8 @@ export interface EnvoyPreflightOptions {
   readonly addedAdminPath: string;
   /** Called when a bootstrap passes that epochd cannot parse, so that only Envoy has checked it. */
   readonly onUnparsed?: (bootstrapDigest: string, problem: string) => void;
-  /** Called with the files that a plan names. The preflight waits for it, so that they are watched before Envoy reads them. */
-  readonly watchFiles?: (plan: Inputs, files: readonly ReferencedFile[]) => Promise<void> | undefined;
+  /** Called with the files that a plan names, before Envoy reads them. Resolves to the problem of a half-written one. */
+  readonly watchFiles?: (plan: Inputs, files: readonly ReferencedFile[]) => Promise<string | undefined> | undefined;
   /** Called with what is known about a bootstrap that has passed, for the warnings about it. */
   readonly onPassed?: (plan: Plan, bootstrap: BootstrapSockets) => void;
   readonly finder: BinaryFinder;
@@ -55,8 +54,8 @@ export interface EnvoyPreflightOptions {
   readonly fingerprint?: (path: string) => Promise<string | undefined>;
   /** Returns a refusal if no hot restart from the running Envoy is possible (`SharedMemory.checkSegmentNotDeleted`). */
   readonly checkHandoff?: () => Promise<Refusal | undefined>;
-  /** Returns a refusal if the serving epoch's listen sockets cannot be given the properties of these listeners. */
-  readonly checkInheritable?: (listeners: readonly StaticListener[]) => Refusal | undefined;
+  /** Returns a refusal if the serving epoch's listen sockets cannot be passed on to the listeners of this bootstrap. */
+  readonly checkInheritable?: (bootstrap: BootstrapSockets) => Promise<Refusal | undefined>;
   /**
    * Returns a refusal if epoch 0 must not start now (`SharedMemory.checkBaseIdFreeForEpochZero`). Called only for a
    * first start.
@@ -143,7 +142,8 @@ export class EnvoyPreflight implements Preflight {
     if (obstacle !== undefined) return refuse(obstacle);
     const planned = await this.#buildPlan(candidate);
     if ("name" in planned) return refuse(planned);
-    await this.options.watchFiles?.(planned.plan, planned.sockets.namedFiles);
+    const unfinished = await this.options.watchFiles?.(planned.plan, planned.sockets.namedFiles);
+    if (unfinished !== undefined && !request.force) return refuse(refusal("bootstrap_unreadable", unfinished));
     const result = await this.#checkPredecessor(planned) ?? await this.#checkPlan(planned);
     if ("name" in result) return refuse(result);
     if (await this.#removesAllListeners(planned)) return refuse(NO_LISTENERS);
@@ -253,18 +253,25 @@ export class EnvoyPreflight implements Preflight {
     const { checkHandoff, checkInheritable, checkJoin } = this.options;
     if (!joining && hotRestartVersion === undefined) return undefined;
     return await checkHandoff?.() ??
-      (hotRestartVersion === undefined ? undefined : checkInheritable?.(sockets.listeners)) ??
+      (hotRestartVersion === undefined ? undefined : await checkInheritable?.(sockets)) ??
       (joining ? await checkJoin?.() : undefined);
   }
 
   /** A generator that dies after the `admin:` block leaves a valid bootstrap. */
-  async #removesAllListeners({ request: { replaces, force }, plan, sockets, flags }: Planned): Promise<boolean> {
+  async #removesAllListeners(planned: Planned): Promise<boolean> {
+    const { request: { replaces, force }, plan, sockets } = planned;
     if (force || replaces === undefined || hasListeners(sockets)) return false;
-    const { snapshots, getFlags } = this.options;
+    const { snapshots, getFlags, checks } = this.options;
     const content = await snapshots.find(replaces.bootstrap);
     if (content === undefined) return false;
-    const before = this.#parseBootstrap(content, replaces.flags === NO_CONTENT ? flags : getFlags(replaces));
-    return before.kind === "parsed" ? hasListeners(before) : replaces.bootstrap !== plan.bootstrap;
+    const flags = replaces.flags === NO_CONTENT ? planned.flags : getFlags(replaces);
+    const before = this.#parseBootstrap(content, flags);
+    if (before.kind === "parsed") return hasListeners(before);
+    const snapshot = await snapshots.save(content);
+    const text = snapshot.kind === "taken" &&
+      await checks.printBootstrap({ ...plan, bootstrapPath: snapshot.path }, flags, planned.signal);
+    const tree = typeof text === "string" ? parsePrintedMessage(text) : undefined;
+    return tree === undefined || hasListeners(findBootstrapSockets([tree]));
   }
 
   /** Validates the bootstrap, then its xDS files, then its addresses, as far as the request's depth asks for that. */

@@ -14,9 +14,9 @@ export type FileChange = "moved" | "created" | "written" | "closed" | "removed";
 
 /**
  * Receives an inotify event. `path` is undefined if the event queue overflowed, in which case anything may have
- * changed. `change` is undefined then, and for a change of attributes.
+ * changed. `change` is undefined then, and for a change of attributes. `serial` orders the events of all watches.
  */
-export type ChangeListener = (path: string | undefined, change?: FileChange) => void;
+export type ChangeListener = (path: string | undefined, change?: FileChange, serial?: number) => void;
 
 /**
  * Timeout of the poll(2) call that waits for inotify events. After it, the loop checks whether the instance has been
@@ -59,6 +59,7 @@ interface Listener {
 
 /** The whole process shares one inotify instance, because each user is limited to 128 of them. */
 let shared: Inotify | undefined;
+let lastSerial = 0;
 
 /**
  * Calls `onChange` for every change in these directories, until the returned handle is closed.
@@ -180,10 +181,11 @@ class Inotify {
       const listeners = this.#listeners.get(watch) ?? [];
       if ((mask & IN_IGNORED) !== 0) this.#listeners.delete(watch);
       const change = CHANGES.find(([bits]) => (mask & bits) !== 0)?.[1];
+      const serial = ++lastSerial;
       // Hundreds of watched files can share a directory, so the path is built only once for all of them.
       for (const [directory, group] of Map.groupBy(listeners, ({ directory }) => directory)) {
         const path = join(directory, name.replace(/\0+$/, ""));
-        yield () => group.forEach(({ onChange }) => onChange(path, change));
+        yield () => group.forEach(({ onChange }) => onChange(path, change, serial));
       }
     }
   }

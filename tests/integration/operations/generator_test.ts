@@ -48,3 +48,20 @@ Deno.test("a bootstrap that has lost all listeners is refused, also at the next 
   // Nothing is left to lose.
   await run(second, "restart");
 });
+
+Deno.test("a restart does not load a referenced file before its writer has closed it", async () => {
+  await using fixture = createFixture();
+  const bodyPath = fixture.directory.write("body", "one");
+  fixture.editBootstrap({ bodyPath });
+  const epochd = await fixture.start({ ...SHORT_DRAIN, extraArguments: ["--watch-files"] });
+  await epochd.waitForEvent("referenced_files_watched");
+  {
+    using file = Deno.openSync(bodyPath, { write: true, truncate: true });
+    file.writeSync(new TextEncoder().encode("two"));
+    const { stdout, stderr } = await epochd.command("restart");
+    assert.match(stdout + stderr, /body: was written but not closed/);
+    assert.equal(findEvents(epochd, "epoch_spawned").length, 1);
+  }
+  await epochd.waitForEvent("handoff_live");
+  await waitForCheck(epochd, 0);
+});

@@ -23,6 +23,7 @@ const PAGES = [
 const FOREIGN_NAMES: readonly string[] = [
   ...["--allow-all", "--include-crds", "--skip-crds", "upgrade.crds", "upgrade.disableWait"],
   ...["grpc_stats", "initial_metadata", "internal_address_config", "stats_flush_interval"],
+  ...["disk_layer", "package_paths", "proto_descriptor", "session_ticket_keys", "symlink_root"],
   ...["envoy.reloadable_features.use_connection_event_drain", "api.sock", "epochd.previous", "in_net"],
 ];
 const FLAG = /(?<![\w-])--[a-z][a-z0-9-]*/g;

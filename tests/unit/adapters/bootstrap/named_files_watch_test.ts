@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { NamedFilesWatch } from "../../../../lib/adapters/bootstrap/named_files_watch.ts";
 import { parseConfigFile } from "../../../../lib/adapters/bootstrap/resource_files.ts";
 import { addNestedFiles, listNamedFiles } from "../../../../lib/adapters/bootstrap/referenced_files.ts";
+import { flushInotifyEvents } from "../../../../lib/adapters/system/inotify.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 
@@ -155,8 +156,9 @@ Deno.test("only changes to referenced files that Envoy would not reload itself a
     dir.write("sds.crt", "three");
     dir.write("sds.yaml", `${makeSdsYaml(dir)}# three\n`);
     await expectChanges("sds.crt", "sds.yaml");
-    // An in-place write is reported even if the watcher sees it together with an earlier rename.
-    for (const [name, text] of [["sds.crt", ""], ["sds.yaml", makeSdsYaml(dir)]] as const) {
+    // An in-place write is reported even if the watcher sees it together with an earlier rename. The certificate comes
+    // last, because any later rename in its directory would reload it.
+    for (const [name, text] of [["sds.yaml", makeSdsYaml(dir)], ["sds.crt", ""]] as const) {
       replaceByRename(dir.at(name), `${text}# four\n`);
       dir.write(name, `${text}# five\n`);
     }
@@ -176,4 +178,57 @@ Deno.test("only changes to referenced files that Envoy would not reload itself a
   } finally {
     watch.close();
   }
+});
+
+/** Watches the files of a bootstrap. `listChanged` returns the names of those with a change that was not cleared. */
+function recordChanges(dir: TempDir, bootstrap: string) {
+  const changed = new Set<string>();
+  const watch = new NamedFilesWatch({
+    onWatchListChange() {},
+    onFileChange: (path) => changed.add(path),
+    onFileCleared: (path) => changed.delete(path),
+  });
+  watch.follow(listFilesIn(bootstrap));
+  const listChanged = async () => {
+    flushInotifyEvents();
+    await watch.poll();
+    return [...changed].map((path) => path.slice(dir.path.length + 1));
+  };
+  return { listChanged, [Symbol.dispose]: () => watch.close() };
+}
+
+Deno.test("a change before the first read of a file is reported", async () => {
+  await using dir = tempDir();
+  using watch = recordChanges(dir, `filename: ${dir.write("cert", "one")}`);
+  replaceByRename(dir.at("cert"), "two");
+  assert.deepEqual(await watch.listChanged(), ["cert"]);
+});
+
+Deno.test("a file that a broken xDS file no longer names counts until it is removed", async () => {
+  await using dir = tempDir();
+  const lds = dir.write("lds.yaml", `resources: [{filename: ${dir.write("cert", "one")}}]`);
+  using watch = recordChanges(dir, `lds_config: {path: ${lds}}`);
+  await watch.listChanged();
+  replaceByRename(lds, "resources: [");
+  assert.deepEqual(await watch.listChanged(), []);
+  replaceByRename(dir.at("cert"), "two");
+  assert.deepEqual(await watch.listChanged(), ["cert"]);
+  Deno.removeSync(dir.at("cert"));
+  assert.deepEqual(await watch.listChanged(), []);
+});
+
+Deno.test("a rename in a separate watched_directory reloads the changes before it, and none after it", async () => {
+  await using dir = tempDir();
+  const trigger = dir.write("watched/trigger", "");
+  const body = `{filename: ${dir.write("body", "one")}, watched_directory: {path: ${dir.at("watched")}}}`;
+  using watch = recordChanges(dir, `direct_response: {body: ${body}}`);
+  await watch.listChanged();
+  dir.write("body", "two");
+  replaceByRename(trigger, "");
+  assert.deepEqual(await watch.listChanged(), []);
+  replaceByRename(trigger, "");
+  dir.write("body", "three");
+  assert.deepEqual(await watch.listChanged(), ["body"]);
+  replaceByRename(trigger, "");
+  assert.deepEqual(await watch.listChanged(), []);
 });
