@@ -63,7 +63,9 @@ export class WriteTracker implements Disposable {
   }
 }
 
-/** A write sets both times, but a tool that restores only the mtime causes the same event. Deno's ctime is in seconds. */
+/**
+ * A write sets both times, but a tool that restores only the mtime causes the same event. Deno's ctime is in seconds.
+ */
 function hasExplicitMtime(path: string): boolean {
   try {
     const { mtime, ctime } = Deno.statSync(path);

@@ -15,7 +15,10 @@ import { asObjectList } from "../base/proto_json.ts";
 import { findFlagValue } from "../config/rules/envoy_args.ts";
 import { type CheckedService, type CheckResult, ok, type ServingEnvoy, unknown, warn } from "./check.ts";
 
-/** Warns of health checks that pause, in the bootstrap, its CDS file, and the clusters that the serving Envoy has by CDS. */
+/**
+ * Warns of health checks that pause, in the bootstrap, its CDS file, and the clusters that the serving Envoy has by
+ * CDS.
+ */
 export async function checkHealthChecksContinue({ config, serving }: CheckedService): Promise<CheckResult> {
   const { envoyConfig, envoyArgs } = config;
   const parsed = parseBootstrap(readTextSync(envoyConfig), envoyConfig, findFlagValue(envoyArgs, "--config-yaml"));
@@ -28,7 +31,9 @@ export async function checkHealthChecksContinue({ config, serving }: CheckedServ
   return ok(`no health check pauses after a handoff${dump ? "" : "; clusters from a control plane were not checked"}`);
 }
 
-/** Warns if the serving Envoy has a socket that it could not bind again. Without one, the preflight checks the binds. */
+/**
+ * Warns if the serving Envoy has a socket that it could not bind again. Without one, the preflight checks the binds.
+ */
 export async function checkColdStart({ supervisor, serving }: CheckedService): Promise<readonly CheckResult[]> {
   if (supervisor === undefined || serving === undefined) return [];
   const addresses = await queryListenerAddresses(new EnvoyAdmin(), toEndpoint(serving));

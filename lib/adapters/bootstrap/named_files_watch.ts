@@ -83,7 +83,10 @@ export class NamedFilesWatch {
     for (const entry of this.#entries.values()) this.#watchForReloads(entry);
   }
 
-  /** Resolves once every change so far has been reported: with the problem of a file that is still being written, if any. */
+  /**
+   * Resolves once every change so far has been reported: with the problem of a file that is still being written, if
+   * any.
+   */
   async poll(): Promise<string | undefined> {
     await Promise.all(this.#entries.values().map(({ watch }) => watch.poll()));
     return this.#entries.values().map(({ content }) => content?.kind === "unusable" ? content.problem : "")

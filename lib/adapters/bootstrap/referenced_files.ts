@@ -37,9 +37,13 @@ const WHOLE_INPUT_FIELD = new RegExp(`^(?:${INPUT_FIELD.source})$`);
 const FREE_FORM_FIELD = /^(?:node|filter_metadata|static_layer|(?:typed_)?json_format)$/;
 /** Extensions whose `filename` holds state that changes while Envoy runs. */
 const STATE_FILE_TYPE = /\.(?:FileBasedKeyValueStoreConfig|InjectedResourceConfig)$/;
-/** The files of an SDS secret that Envoy watches. Session ticket keys, an OCSP staple and PKCS #12 are not among them. */
+/**
+ * The files of an SDS secret that Envoy watches. Session ticket keys, an OCSP staple and PKCS #12 are not among them.
+ */
 const WATCHED_IN_SECRET = /^(?:certificate_chain|private_key|trusted_ca|crl|secret)$/;
-/** The data sources, as `parent.field`, whose own `watched_directory` has an effect. A static certificate's has none. */
+/**
+ * The data sources, as `parent.field`, whose own `watched_directory` has an effect. A static certificate's has none.
+ */
 const RELOADABLE_SOURCE = /^direct_response\.body$|\.(?:trust_bundles|(?:web_identity_token|credentials)_data_source)$/;
 
 /** A message, and the field of its parent that holds it. */

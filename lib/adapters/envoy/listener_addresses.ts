@@ -7,7 +7,9 @@ export interface ListenerAddress {
   readonly address: string;
 }
 
-/** Parses /listeners, whose lines are `name::address`. A name may contain `::`, and so may an IPv6 address in brackets. */
+/**
+ * Parses /listeners, whose lines are `name::address`. A name may contain `::`, and so may an IPv6 address in brackets.
+ */
 export function parseListeners(body: string): readonly ListenerAddress[] {
   return body.split("\n").flatMap((line) => {
     const [, name, address] = /^(.*)::(\[.*|[^\]]*)$/.exec(line) ?? [];

@@ -86,7 +86,9 @@ export interface FileWatch {
   close(): void;
 }
 
-/** Receives a watched file's new content. `serial` is of the inotify event that brought it, unless a poll has found it. */
+/**
+ * Receives a watched file's new content. `serial` is of the inotify event that brought it, unless a poll has found it.
+ */
 export type ContentListener = (content: Content, serial?: number) => void;
 
 /** Watches files. Each watch reports the file's digest once at the start and again whenever the content changes. */

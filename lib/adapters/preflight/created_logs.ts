@@ -20,7 +20,9 @@ const LOG_FIELDS = ["path", "access_log_path", "event_log_path"];
 /** How far a file's mtime can be behind the clock. */
 const MTIME_TOLERANCE_MS = 2_000;
 
-/** The checks for a command outside the supervisor. A supervisor keeps such files, because its next Envoy opens them. */
+/**
+ * The checks for a command outside the supervisor. A supervisor keeps such files, because its next Envoy opens them.
+ */
 export class ChecksWithCleanup extends EnvoyChecks {
   override async validate(...args: Parameters<EnvoyChecks["validate"]>): ReturnType<EnvoyChecks["validate"]> {
     const [plan, flags, , signal] = args;

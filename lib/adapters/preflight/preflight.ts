@@ -38,7 +38,9 @@ export interface EnvoyPreflightOptions {
   readonly addedAdminPath: string;
   /** Called when a bootstrap passes that epochd cannot parse, so that only Envoy has checked it. */
   readonly onUnparsed?: (bootstrapDigest: string, problem: string) => void;
-  /** Called with the files that a plan names, before Envoy reads them. Resolves to the problem of a half-written one. */
+  /**
+   * Called with the files that a plan names, before Envoy reads them. Resolves to the problem of a half-written one.
+   */
   readonly watchFiles?: (plan: Inputs, files: readonly ReferencedFile[]) => Promise<string | undefined> | undefined;
   /** Called with what is known about a bootstrap that has passed, for the warnings about it. */
   readonly onPassed?: (plan: Plan, bootstrap: BootstrapSockets) => void;

@@ -62,7 +62,9 @@ export class AdminListeners {
     return undefined;
   }
 
-  /** Returns a refusal if a listener would replace the socket file of a running admin, even if its Envoy then failed. */
+  /**
+   * Returns a refusal if a listener would replace the socket file of a running admin, even if its Envoy then failed.
+   */
   checkFilesNotTaken(listeners: readonly StaticListener[]): Refusal | undefined {
     const files = [...this.#held.values()].map(({ listener }) => listener).filter(isSocketFile);
     const taken = files.find(({ path }) => listeners.some(({ url }) => isSameSocketFile(url, `unix://${path}`)));

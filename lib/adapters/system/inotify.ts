@@ -9,7 +9,9 @@
 import { join } from "node:path";
 import { errno, libc, waitUntilReadable } from "./libc.ts";
 
-/** What has happened to a path. `moved` is a rename onto it, `written` a write in place, and `closed` the end of one. */
+/**
+ * What has happened to a path. `moved` is a rename onto it, `written` a write in place, and `closed` the end of one.
+ */
 export type FileChange = "moved" | "created" | "written" | "closed" | "removed";
 
 /**

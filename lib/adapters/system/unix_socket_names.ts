@@ -73,7 +73,9 @@ export function isListening(path: string): boolean {
   return new TextEncoder().encode(path).length <= MAX_SOCKET_NAME_BYTES && isBound(path, SOCK_STREAM | SOCK_NONBLOCK);
 }
 
-/** Whether a path certainly leads to no bound socket. A listener sees no connection, because the probe is a datagram. */
+/**
+ * Whether a path certainly leads to no bound socket. A listener sees no connection, because the probe is a datagram.
+ */
 export function isSocketFileDead(path: string): boolean {
   using short = openShortName(path);
   return withConnection(short.name, SOCK_DGRAM, (error) => NOT_BOUND.includes(error));

@@ -11,7 +11,9 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import { debounce } from "./files.ts";
 import { forgetFailure } from "./retry.ts";
 
-/** Records a change. It is debounced, because a certificate, its key and the bootstrap often change in quick succession. */
+/**
+ * Records a change. It is debounced, because a certificate, its key and the bootstrap often change in quick succession.
+ */
 export function onReferencedFileChanged(
   b: StepBuilder,
   { path, before, content, jitter }: Extract<Event, { kind: "referenced_file_changed" }>,

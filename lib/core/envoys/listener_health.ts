@@ -1,7 +1,7 @@
 /**
  * Detects that the serving epoch is not accepting connections: its control plane has sent no listeners or removed them,
- * a unix listener has lost its file, or another program called /drain_listeners or /healthcheck/fail. epochd only reports
- * this, because shutdown managers make those calls on purpose.
+ * a unix listener has lost its file, or another program called /drain_listeners or /healthcheck/fail. epochd only
+ * reports this, because shutdown managers make those calls on purpose.
  *
  * @module
  */

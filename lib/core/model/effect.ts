@@ -31,7 +31,9 @@ export interface PreflightRequest {
   readonly joining?: boolean;
   /** The plan that serves, or served last. If that has listeners, the new one must have some too. */
   readonly replaces?: Inputs;
-  /** Pass the preflight even if the new epoch would have no listeners, or could not load all file-based xDS resources. */
+  /**
+   * Pass the preflight even if the new epoch would have no listeners, or could not load all file-based xDS resources.
+   */
   readonly force?: boolean;
   /** The `Plan.proof` of the peer's serving epoch. The preflight skips validation if ours matches it. */
   readonly proven?: string;

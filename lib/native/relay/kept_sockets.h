@@ -69,7 +69,9 @@ static bool stat_pipe(const char *url, struct stat *info) {
   return format_pipe_path(url, path) >= 0 && stat(path, info) == 0;
 }
 
-/* Envoy compares paths as text. For /var/run/a after /run/a, it would bind again and so unlink its predecessor's file. */
+/*
+ * Envoy compares paths as text. For /var/run/a after /run/a, it would bind again and so unlink its predecessor's file.
+ */
 static bool is_same_socket(const char *url, const char *other_url) {
   struct stat one, other;
   return strcmp(url, other_url) == 0 ||
