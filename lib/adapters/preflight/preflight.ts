@@ -148,7 +148,11 @@ export class EnvoyPreflight implements Preflight {
     if (unfinished !== undefined && !request.force) return refuse(refusal("bootstrap_unreadable", unfinished));
     const result = await this.#checkPredecessor(planned) ?? await this.#checkPlan(planned);
     if ("name" in result) return refuse(result);
-    if (await this.#removesAllListeners(planned)) return refuse(NO_LISTENERS);
+    if (await this.#removesAllListeners(planned)) {
+      // A start has not validated the bootstrap, and Envoy's reason is more useful if the cause is a typo.
+      const validated = await this.#validate(planned);
+      return refuse("name" in validated ? validated : NO_LISTENERS);
+    }
     if (signal.aborted) return refuse(CANCELLED);
     const { plan, unavailable } = planned;
     this.options.onPassed?.(plan, planned.sockets);
