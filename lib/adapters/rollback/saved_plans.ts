@@ -137,7 +137,10 @@ export class JournalPlans implements PlanStore {
 
   saveLastGood({ bootstrap, binary, flags, binaryPath }: Plan): Promise<void> {
     return this.#queue.run(async () => {
-      const { digests, finder } = this.options;
+      const { digests, finder, journal } = this.options;
+      // A stop may not wait for the hash. Without a recorded binary, the next start uses the installed one.
+      const isFirst = (await journal.read()).plans?.bootstrap?.lastGood === undefined;
+      if (isFirst) await this.#save({ lastGood: bootstrap }, {}, { lastGood: flags });
       const sha256 = await digests.toSha256(binary);
       finder.remember(binary, sha256, binaryPath);
       const installed = binary === sha256 ? {} : { installed: { digest: binary, sha256 } };

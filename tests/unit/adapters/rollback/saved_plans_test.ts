@@ -17,6 +17,18 @@ Deno.test("the next supervisor gets the last good plan without hashing an unchan
   digests.close();
 });
 
+Deno.test("the first good plan is saved even if the supervisor exits while it hashes the binary", async () => {
+  await using dir = tempDir();
+  installFiles(dir);
+  const { plans, readPlan, contents: { digests } } = await createSupervisor(dir);
+  const plan = await readPlan();
+  digests.toSha256 = () => Promise.reject(new Error("exited"));
+  await assert.rejects(plans.saveLastGood(plan));
+  const next = await createSupervisor(dir);
+  assert.deepEqual((await next.load()).lastGood, toInputs(plan));
+  for (const one of [digests, next.contents.digests]) one.close();
+});
+
 Deno.test("the last good plan has the copy of a replaced binary, or without a copy the installed one", async () => {
   await using dir = tempDir();
   installFiles(dir);
