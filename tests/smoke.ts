@@ -47,7 +47,7 @@ export const SMOKE_TESTS: Readonly<Record<string, readonly string[]>> = {
   "integration/bootstrap_syntax_test.ts": ["comma.conf"],
 
   // Refused changes
-  "integration/validate_test.ts": ALL,
+  "integration/validate_test.ts": ["validate accepts", "validate prints", "validate reports", "validate exits"],
   "integration/faults/bootstrap_test.ts": ["a bootstrap with a YAML error"],
   "integration/faults/addresses_test.ts": ["a bootstrap refused for a port in use"],
   "integration/faults/resources_test.ts": ["an invalid RDS file"],
