@@ -44,13 +44,20 @@ async function readAndHashNow(path: string, maxBytes: number): Promise<FileConte
 }
 
 /** Like {@link readAndHashFile}, for a file that may be too large to hold in memory. An empty file is usable. */
-export async function hashFile(path: string): Promise<{ readonly digest: string } | { readonly problem: string }> {
+export async function hashFile(
+  path: string,
+  maxBytes = 4 * MAX_BYTES,
+): Promise<{ readonly digest: string } | { readonly problem: string }> {
   const read = async () => {
-    const problem = explainWhyUnreadable(await Deno.stat(path), 4 * MAX_BYTES);
+    const problem = explainWhyUnreadable(await Deno.stat(path), maxBytes);
     if (problem !== undefined) throw new Error(problem);
     using file = await Deno.open(path);
     const [hash, buffer] = [createHash("sha256"), new Uint8Array(65_536)];
-    for (let count; (count = await file.read(buffer)) !== null;) hash.update(buffer.subarray(0, count));
+    for (let count, totalBytes = 0; (count = await file.read(buffer)) !== null;) {
+      // A file can grow during the read, and those in /proc report a size of 0.
+      if ((totalBytes += count) > maxBytes) throw new Error(`has more than ${maxBytes} bytes`);
+      hash.update(buffer.subarray(0, count));
+    }
     return { digest: hash.digest("hex") };
   };
   const toProblem = (text: string) => ({ problem: `read ${path}: ${text}` });

@@ -1,5 +1,5 @@
 import assert, { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { readAndHashFile, sha256 } from "../../../../lib/base/content.ts";
+import { hashFile, readAndHashFile, sha256 } from "../../../../lib/base/content.ts";
 import { readConfigFile } from "../../../../lib/config/file/file.ts";
 import { BinaryDigests } from "../../../../lib/adapters/files/binary_digests.ts";
 import { ContentWatch, type ContentWatchOptions } from "../../../../lib/adapters/files/file_watch.ts";
@@ -261,6 +261,12 @@ Deno.test("a FIFO in a watched directory does not block the watch", async () => 
   // Regression test: starting or closing a watch used to block the main thread until the FIFO had a writer.
   using other = new WatchRecorder(dir.write("other.yaml", "three"));
   await other.waitForContent("three");
+});
+
+Deno.test("hashing a watched file stops at the limit, even if its stat reports a smaller size", async () => {
+  deepStrictEqual(await hashFile("/proc/self/status", 10), {
+    problem: "read /proc/self/status: has more than 10 bytes",
+  });
 });
 
 Deno.test("a closed file watch reports nothing", async () => {
