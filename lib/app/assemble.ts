@@ -13,7 +13,7 @@ import {
   toListenerAddress,
 } from "../adapters/envoy/listener_addresses.ts";
 import { findMissingAddresses, findMissingPermissions } from "../adapters/preflight/cold_start.ts";
-import type { BootstrapSockets } from "../adapters/preflight/bootstrap.ts";
+import type { BootstrapSummary } from "../adapters/preflight/bootstrap.ts";
 import { checkSocketPathsUnchanged } from "../adapters/preflight/socket_paths.ts";
 import { EnvoyVitals } from "../adapters/envoy/vitals.ts";
 import { getAddedAdminPath } from "../adapters/bootstrap/admin_address.ts";
@@ -262,7 +262,7 @@ export class ServiceAdapters {
     return (isJoinMissed ? await segment.checkSegmentOwnedByThisUser() : undefined) ?? obstacle;
   }
 
-  async #checkInheritable(next: BootstrapSockets): Promise<Refusal | undefined> {
+  async #checkInheritable(next: BootstrapSummary): Promise<Refusal | undefined> {
     const { adminListeners, keptSockets } = this.#relays;
     const serving = this.options.getServingEpoch();
     const addresses = serving?.plan.hasDynamicListeners && await queryListenerAddresses(this.#admin, serving);

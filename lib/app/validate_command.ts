@@ -9,7 +9,7 @@ import type { Command } from "commander";
 import { basename } from "node:path";
 import { readText } from "../base/content.ts";
 import { describeHealthCheckPauses } from "../adapters/bootstrap/health_checks.ts";
-import { type BootstrapSockets, hasListeners } from "../adapters/preflight/bootstrap.ts";
+import { type BootstrapSummary, hasListeners } from "../adapters/preflight/bootstrap.ts";
 import { runStandalonePreflight } from "../adapters/preflight/standalone_preflight.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
 import { exitCode } from "../cli/exit_code.ts";
@@ -67,7 +67,7 @@ async function validateServices(command: Command, terminal: Terminal): Promise<n
   return ok ? exitCode.ok : exitCode.refused;
 }
 
-function listWarnings(bootstrap: BootstrapSockets): readonly string[] {
+function listWarnings(bootstrap: BootstrapSummary): readonly string[] {
   const pause = describeHealthCheckPauses(bootstrap.healthCheckPauses, bootstrap.namedFiles);
   return [
     ...hasListeners(bootstrap)

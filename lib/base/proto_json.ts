@@ -58,3 +58,8 @@ export function collectProtoFields(tree: unknown, name: string, seen = new Set<u
   const nested = Object.values(tree).flatMap((value) => collectProtoFields(value, name, seen));
   return own === undefined ? nested : [own, ...nested];
 }
+
+/** Returns the snake_case name of a field that is written in either spelling. */
+export function toSnakeCase(field: string): string {
+  return field.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+}

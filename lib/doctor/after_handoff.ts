@@ -32,7 +32,7 @@ export async function checkHealthChecksContinue({ config, serving }: CheckedServ
 }
 
 /**
- * Warns if the serving Envoy has a socket that it could not bind again. Without one, the preflight checks the binds.
+ * Warns if the serving Envoy has a socket that it could not bind again. If none serves, the preflight applies.
  */
 export async function checkColdStart({ supervisor, serving }: CheckedService): Promise<readonly CheckResult[]> {
   if (supervisor === undefined || serving === undefined) return [];

@@ -8,7 +8,7 @@ import { globSync } from "node:fs";
 import { basename, dirname } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { resolveFromStartDirectory } from "../../base/start_directory.ts";
-import { asJsonObject, getProtoField, type JsonObject } from "../../base/proto_json.ts";
+import { asJsonObject, getProtoField, type JsonObject, toSnakeCase } from "../../base/proto_json.ts";
 import { canHaveFileSource, getConfigSourcePath, readResources } from "./resource_files.ts";
 
 /** A file that a bootstrap refers to, directly or through a file-based xDS resource. Paths are absolute. */
@@ -138,8 +138,4 @@ function mergeByPath(files: readonly ReferencedFile[]): readonly ReferencedFile[
     const isSame = uses.every((use) => isDeepStrictEqual(use.reloadedOn, reloadedOn));
     return { path, reloadedOn: isSame ? reloadedOn : undefined, hasResources: uses.some((use) => use.hasResources) };
   });
-}
-
-function toSnakeCase(key: string): string {
-  return key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }

@@ -12,6 +12,7 @@ import {
   getProtoField,
   isProtoEnum,
   type JsonObject,
+  toSnakeCase,
 } from "../../base/proto_json.ts";
 import { formatHostPort } from "../../base/address.ts";
 import { parseIpv4, parseIpv6 } from "../../base/ip_bytes.ts";
@@ -172,7 +173,7 @@ function findAdminAddress(trees: readonly JsonObject[]): JsonObject | undefined 
 export function mergeAddresses(addresses: readonly unknown[]): JsonObject | undefined {
   const listSetFields = (message: unknown) =>
     Object.entries(asJsonObject(message) ?? {}).filter(([, value]) => value !== null && value !== "" && value !== false)
-      .map(([key, value]) => [key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`), value] as const);
+      .map(([key, value]) => [toSnakeCase(key), value] as const);
   let merged: JsonObject | undefined;
   for (const address of asObjectList(addresses)) {
     merged ??= {};

@@ -22,8 +22,8 @@ import { maskValues } from "../reasons/mask.ts";
 import { getErrorMessage } from "../../base/errors.ts";
 import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../../base/proto_json.ts";
 
-/** What epochd needs to know about the sockets of a bootstrap. */
-export interface BootstrapSockets {
+/** What epochd needs to know about a bootstrap. */
+export interface BootstrapSummary {
   readonly admin: ReturnType<typeof findAdminListener>;
   readonly hasAdminSocketOptions: boolean;
   readonly listeners: readonly StaticListener[];
@@ -40,13 +40,13 @@ export interface BootstrapSockets {
   /** The addresses that Envoy binds at startup. */
   readonly addresses: readonly StaticAddress[];
   readonly namedFiles: readonly ReferencedFile[];
-  /** Those of the static clusters. */
+  /** The health checks of static clusters that pause after a handoff. */
   readonly healthCheckPauses: readonly HealthCheckPause[];
 }
 
 /** The result of parsing a bootstrap. */
 export type Bootstrap =
-  | ({ readonly kind: "parsed" } & BootstrapSockets)
+  | ({ readonly kind: "parsed" } & BootstrapSummary)
   /** epochd cannot read the bootstrap. That does not make it invalid, because Envoy's parsers accept more. */
   | { readonly kind: "unparsed"; readonly problem: string };
 
@@ -66,11 +66,11 @@ export function parseBootstrap(text: string, path: string, configYaml?: string):
   if (typeof file === "string") return { kind: "unparsed", problem: file };
   const extra = configYaml ? parseYamlOrJsonObject(configYaml, true) : {};
   if (typeof extra === "string") return { kind: "unparsed", problem: `--config-yaml: ${extra}` };
-  return { kind: "parsed", ...findBootstrapSockets([file, extra]) };
+  return { kind: "parsed", ...summarizeBootstrap([file, extra]) };
 }
 
-/** Finds the sockets of a bootstrap file and of the `--config-yaml` that Envoy merges over it. */
-export function findBootstrapSockets(trees: readonly JsonObject[]): BootstrapSockets {
+/** Summarizes a bootstrap file and the `--config-yaml` that Envoy merges over it. */
+export function summarizeBootstrap(trees: readonly JsonObject[]): BootstrapSummary {
   const statics = asObjectList(trees.map((tree) => getProtoField(tree, "static_resources")));
   return {
     admin: findAdminListener(trees),
@@ -91,7 +91,7 @@ export function findBootstrapSockets(trees: readonly JsonObject[]): BootstrapSoc
 }
 
 /** Whether a bootstrap has static listeners or LDS. */
-export function hasListeners({ hasStaticListeners, hasDynamicListeners }: BootstrapSockets): boolean {
+export function hasListeners({ hasStaticListeners, hasDynamicListeners }: BootstrapSummary): boolean {
   return hasStaticListeners || hasDynamicListeners;
 }
 

@@ -4,11 +4,11 @@ import type { Preflight, PreflightOutcome } from "../../runtime/service/ports.ts
 import { checkResourceFiles, type ResourceCheckResult } from "./resource_check.ts";
 import {
   type Bootstrap,
-  type BootstrapSockets,
+  type BootstrapSummary,
   canParseConfigYaml,
-  findBootstrapSockets,
   hasListeners,
   parseBootstrap,
+  summarizeBootstrap,
 } from "./bootstrap.ts";
 import { removeAdminSocketOptions } from "../bootstrap/merged_bootstrap.ts";
 import { parsePrintedMessage } from "../bootstrap/text_proto.ts";
@@ -43,7 +43,7 @@ export interface EnvoyPreflightOptions {
    */
   readonly watchFiles?: (plan: Inputs, files: readonly ReferencedFile[]) => Promise<string | undefined> | undefined;
   /** Called with what is known about a bootstrap that has passed, for the warnings about it. */
-  readonly onPassed?: (plan: Plan, bootstrap: BootstrapSockets) => void;
+  readonly onPassed?: (plan: Plan, bootstrap: BootstrapSummary) => void;
   readonly finder: BinaryFinder;
   readonly snapshots: Snapshots;
   readonly checks: EnvoyChecks;
@@ -57,7 +57,7 @@ export interface EnvoyPreflightOptions {
   /** Returns a refusal if no hot restart from the running Envoy is possible (`SharedMemory.checkSegmentNotDeleted`). */
   readonly checkHandoff?: () => Promise<Refusal | undefined>;
   /** Returns a refusal if the serving epoch's listen sockets cannot be passed on to the listeners of this bootstrap. */
-  readonly checkInheritable?: (bootstrap: BootstrapSockets) => Promise<Refusal | undefined>;
+  readonly checkInheritable?: (bootstrap: BootstrapSummary) => Promise<Refusal | undefined>;
   /**
    * Returns a refusal if epoch 0 must not start now (`SharedMemory.checkBaseIdFreeForEpochZero`). Called only for a
    * first start.
@@ -71,8 +71,8 @@ export interface EnvoyPreflightOptions {
 }
 
 /** The sockets of a bootstrap whose admin address epochd can bind. */
-interface KnownSockets extends BootstrapSockets {
-  readonly admin: Exclude<BootstrapSockets["admin"], "unknown">;
+interface KnownSockets extends BootstrapSummary {
+  readonly admin: Exclude<BootstrapSummary["admin"], "unknown">;
   /** The content of `Plan.derivedBootstrapPath`. */
   readonly derivedText?: string;
 }
@@ -263,7 +263,7 @@ export class EnvoyPreflight implements Preflight {
       (joining ? await checkJoin?.() : undefined);
   }
 
-  /** A generator that dies after the `admin:` block leaves a valid bootstrap. */
+  /** Whether an unforced plan without listeners replaces one with some, as after a generator died halfway. */
   async #removesAllListeners(planned: Planned): Promise<boolean> {
     const { request: { replaces, force }, plan, sockets } = planned;
     if (force || replaces === undefined || hasListeners(sockets)) return false;
@@ -277,7 +277,7 @@ export class EnvoyPreflight implements Preflight {
     const text = snapshot.kind === "taken" &&
       await checks.printBootstrap({ ...plan, bootstrapPath: snapshot.path }, flags, planned.signal);
     const tree = typeof text === "string" ? parsePrintedMessage(text) : undefined;
-    return tree === undefined || hasListeners(findBootstrapSockets([tree]));
+    return tree === undefined || hasListeners(summarizeBootstrap([tree]));
   }
 
   /** Validates the bootstrap, then its xDS files, then its addresses, as far as the request's depth asks for that. */
@@ -375,7 +375,7 @@ export class EnvoyPreflight implements Preflight {
     if (typeof text === "object") return text;
     const tree = text === undefined ? undefined : parsePrintedMessage(text);
     if (text === undefined || tree === undefined) return await validate() ?? NOT_PRINTED;
-    const found = findBootstrapSockets([tree]);
+    const found = summarizeBootstrap([tree]);
     if (found.admin === "unknown") return await validate() ?? UNSUPPORTED_ADMIN;
     // Envoy would set the options on its private socket too, and exit if they do not apply to a unix socket. A merge
     // cannot remove them.

@@ -2,7 +2,7 @@ import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import { readResources } from "../bootstrap/resource_files.ts";
 import { findStaticListeners } from "../bootstrap/static_addresses.ts";
 import { isSameSocketFile } from "../sockets/socket_files.ts";
-import type { BootstrapSockets } from "./bootstrap.ts";
+import type { BootstrapSummary } from "./bootstrap.ts";
 
 /**
  * Returns a refusal if a listener of the bootstrap or its LDS file names one of these sockets by another path. The
@@ -10,7 +10,7 @@ import type { BootstrapSockets } from "./bootstrap.ts";
  *
  * @param urls The serving epoch's unix sockets of which epochd has no copy. Envoy passes them on only by the same path.
  */
-export function checkSocketPathsUnchanged(urls: readonly string[], next: BootstrapSockets): Refusal | undefined {
+export function checkSocketPathsUnchanged(urls: readonly string[], next: BootstrapSummary): Refusal | undefined {
   if (urls.length === 0) return undefined;
   const listeners = next.namedFiles.filter(({ hasResources }) => hasResources)
     .flatMap(({ path }) => readResources(path, (text) => text.includes("pipe")));
