@@ -51,7 +51,9 @@ export class LeaderElection {
     const lease = await this.#readLease();
     if (lease === undefined) return await this.#writeLease(atMs, (body) => this.leases.createLease(body), undefined);
     const version = lease.metadata?.resourceVersion ?? "";
-    if (version !== this.#seen.version) this.#seen = { version, atMs };
+    // The Lease may have been renewed at any time during the read. So its age counts from the end of the first read of
+    // this version to the start of the latest.
+    if (version !== this.#seen.version) this.#seen = { version, atMs: this.nowMs() };
     const holder = lease.spec?.holderIdentity ?? "";
     const isFree = holder === "" || holder === this.identity || atMs - this.#seen.atMs > LEASE_SECONDS * 1_000;
     if (isFree) await this.#writeLease(atMs, (body) => this.leases.replaceLease(body), lease);
@@ -80,7 +82,7 @@ export class LeaderElection {
     const now = new V1MicroTime();
     const isOwn = old?.spec?.holderIdentity === this.identity;
     try {
-      const { metadata } = await write({
+      await write({
         metadata: { name: this.name, ...old?.metadata, labels: { ...old?.metadata?.labels, [LEASE_LABEL]: "true" } },
         spec: {
           holderIdentity: this.identity,
@@ -90,7 +92,6 @@ export class LeaderElection {
           leaseTransitions: (old?.spec?.leaseTransitions ?? 0) + (isOwn ? 0 : 1),
         },
       });
-      this.#seen = { version: metadata?.resourceVersion ?? "", atMs };
       this.#renewedAtMs = atMs;
     } catch (error) {
       // A conflict means that another replica wrote the Lease first.

@@ -51,3 +51,21 @@ Deno.test("a standby operator becomes leader when the Lease expires, or immediat
   await two.release();
   assert.deepEqual(await campaignBoth(), [true, false]);
 });
+
+Deno.test("a slow read of the Lease does not make two operators lead", async () => {
+  const leases = new InMemoryLeases();
+  let nowMs = 0;
+  const one = new LeaderElection(leases, "lease", "one", () => nowMs);
+  const readLease = async () => {
+    if (nowMs === 0) {
+      nowMs = 9_000;
+      await one.acquireOrRenew();
+    }
+    return await leases.readLease();
+  };
+  const two = new LeaderElection({ ...leases, readLease }, "lease", "two", () => nowMs);
+  for (; !two.isLeader; nowMs += 1_000) {
+    await two.acquireOrRenew();
+    assert.ok(!(one.isLeader && two.isLeader), `both lead at ${nowMs} ms`);
+  }
+});
