@@ -14,7 +14,7 @@ import { describeError } from "../base/errors.ts";
 
 /** Checks that the base id is free or used only by this supervisor's Envoys, unless `--cross-pod` is set. */
 export async function checkBaseId(
-  { root, config: { baseId, crossPod, stateDir }, supervisor }: CheckedService,
+  { root, config: { baseId, crossPod, slot, stateDir }, supervisor }: CheckedService,
 ): Promise<CheckResult> {
   let sockets: readonly HotRestartSocket[];
   try {
@@ -31,6 +31,7 @@ export async function checkBaseId(
       ? `process ${pids.map((pid) => describeProcess(root, pid)).join(" and ")}`
       : "a process that is not visible to epochd (another user or container)";
     const found = `base id ${baseId} is held by ${owner}`;
+    if (slot !== undefined) return ok(`${found}: the other slot's Envoy; run doctor in that container too`);
     if (crossPod) return ok(`${found}: another supervisor's Envoy, which this one takes over from (--cross-pod)`);
     return fail(
       supervisor === undefined ? found : `${found}, in addition to this supervisor's own epochs`,
@@ -57,12 +58,12 @@ export async function checkBaseId(
 
 /** Checks that epochd and Envoy share a network namespace, which a hot restart requires. */
 export function checkNetworkNamespace(
-  { root, supervisor, serving, config: { crossPod } }: CheckedService,
+  { root, supervisor, serving, config: { crossPod, slot } }: CheckedService,
 ): CheckResult {
   const own = readNetworkNamespace(root, "self");
   if (own === undefined) return unknown("cannot determine the network namespace of this process");
   if (supervisor === undefined || serving === undefined) {
-    return crossPod
+    return crossPod && slot === undefined
       ? warn(
         `network namespace ${own}; whether the other pod shares it cannot be checked until that pod runs`,
         "--cross-pod needs hostNetwork in both pods, or another way to share a network namespace",

@@ -30,11 +30,17 @@ export async function runStandalonePreflight(
   config: ServiceConfig,
   { defaultConcurrency, hotRestartVersion, extension = "", ...hooks }: StandalonePreflightOptions,
 ): Promise<PreflightOutcome> {
-  let directory: string;
-  try {
-    directory = await Deno.makeTempDir({ dir: getPipedBootstrapDir(config.envoyConfig), prefix: "epochd-preflight-" });
-  } catch (error) {
-    const detail = `create a temporary directory in ${Deno.env.get("TMPDIR") ?? "/tmp"}: ${describeError(error)}`;
+  const piped = getPipedBootstrapDir(config.envoyConfig);
+  // /tmp is read-only in a pod, but /run/epochd is a volume there, and every hot restart needs /dev/shm.
+  const parents = piped === undefined ? [Deno.env.get("TMPDIR") ?? "/tmp", "/run/epochd", "/dev/shm"] : [piped];
+  let directory: string | undefined;
+  const problems: string[] = [];
+  for (const dir of parents) {
+    directory ??= await Deno.makeTempDir({ dir, prefix: "epochd-preflight-" })
+      .catch((error) => void problems.push(`${dir}: ${describeError(error)}`));
+  }
+  if (directory === undefined) {
+    const detail = `create a temporary directory in ${problems.join("; ")}`;
     return { kind: "refused", refusal: refusal("snapshot_failed", detail) };
   }
   try {
