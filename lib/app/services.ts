@@ -1,5 +1,5 @@
 import { watchApprovalFile } from "../adapters/gate/approval_file.ts";
-import { EnvoyMetrics } from "../adapters/stats/envoy_metrics.ts";
+import { buildEmptyScrape, EnvoyMetrics } from "../adapters/stats/envoy_metrics.ts";
 import { EnvoyChecks } from "../adapters/preflight/checks.ts";
 import { resetsStreamsInDrain, STREAM_RESET_FIX } from "../adapters/envoy/stream_resets.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
@@ -237,7 +237,10 @@ export class Services implements RunningServices {
   }
 
   async scrapeEnvoyMetrics(name: string, request: ScrapeRequest): Promise<EnvoyScrape> {
-    return await this.#entries.get(name)?.envoyMetrics.scrape(request) ?? NO_EPOCH;
+    const entry = this.#entries.get(name);
+    // One slot of a pod never serves. An error would make it a target that is always down.
+    if (entry?.config.slot !== undefined && entry.service.newest === undefined) return await buildEmptyScrape();
+    return await entry?.envoyMetrics.scrape(request) ?? NO_EPOCH;
   }
 
   countRelayFailures(name: string): number {

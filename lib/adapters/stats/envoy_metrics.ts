@@ -35,6 +35,11 @@ export class EnvoyMetrics {
   }
 }
 
+/** Returns a successful scrape without any metrics. */
+export async function buildEmptyScrape(): Promise<EnvoyScrape> {
+  return { kind: "scraped", gzipChunks: await gzipWithLimit(ReadableStream.from([new TextEncoder().encode("\n")])) };
+}
+
 async function queryMetrics(admin: AdminAddress, { usedOnly, filter }: ScrapeRequest): Promise<EnvoyScrape> {
   const parameters = [...(usedOnly ? ["usedonly"] : []), ...(filter ? [`filter=${encodeURIComponent(filter)}`] : [])];
   const target = `/stats/prometheus${parameters.length > 0 ? `?${parameters.join("&")}` : ""}`;
