@@ -73,7 +73,7 @@ function renderTable(titles, rows) {
   table.append(head, ...rows.map((cells) => {
     const row = createElement("tr");
     row.append(...cells.map(({ text, tone, atMs }, column) => {
-      const cell = createElement("td", column === cells.length - 1 ? "wide" : "");
+      const cell = createElement("td", column === cells.length - 1 ? "wide" : text.length > 12 ? "long" : "");
       const shownText = atMs === undefined ? text : new Date(atMs).toLocaleString([], { hour12: false, dateStyle: "short", timeStyle: "medium" });
       cell.append(createElement("span", tone ? "tone " + tone : "", shownText));
       return cell;

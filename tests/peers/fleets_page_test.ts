@@ -39,7 +39,7 @@ Deno.test({
         return listener.setFleets([{ name: "edge", namespace: "web", release: "edge", status }]);
       }
     };
-    await using browser = await openBrowser();
+    await using browser = await openBrowser({ width: 1300, height: 1500 });
     const text = () => browser.evaluate<string>("document.body.innerText");
     const untilPageShows = (what: RegExp) =>
       until(`the page shows ${what}`, async () => what.test(await text())).catch(async (error) => {
@@ -78,6 +78,18 @@ Deno.test({
       await browser.screenshot(`${screenshotDir}/fleets-light.png`, "light");
       await browser.screenshot(`${screenshotDir}/fleets-dark.png`, "dark");
     }
+
+    const members = status!.members!.map((member, at) => ({
+      ...member,
+      node: `ip-10-120-113-${at}.eu-central-1.compute.internal`,
+      ...{ envoy: "1.39.3", bootstrap: "3f1c9a7be204", drains: true },
+      ...{ image: "envoyproxy/envoy:distroless-v1.39.3", targetImage: `envoyproxy/envoy@sha256:${"0".repeat(64)}` },
+    }));
+    listener.setFleets([{ name: "edge", status: { ...status, members, goal: { bootstrap: "8d02e6c1a9f3" } } }]);
+    await untilPageShows(/compute\.internal/);
+    if (screenshotDir !== undefined) await browser.screenshot(`${screenshotDir}/fleets-long.png`, "light");
+    const clipped = "[...document.querySelectorAll('.scroll')].map((box) => box.scrollWidth - box.clientWidth)";
+    assert.deepEqual(await browser.evaluate(clipped), [0], "the table fits with names of a realistic length");
 
     const { now } = Date;
     try {

@@ -52,6 +52,8 @@ canvas { display: block; width: 14rem; max-width: 100%; height: 2.6rem; }
 table { border-collapse: collapse; width: 100%; font-size: .9rem; font-variant-numeric: tabular-nums; }
 th { text-align: left; font-weight: 500; color: var(--soft); font-size: .8rem; }
 th, td { padding: .28rem .9rem .28rem 0; border-bottom: 1px solid var(--grid); vertical-align: top; white-space: nowrap; }
+td.long { white-space: normal; overflow-wrap: anywhere; min-width: 6rem; }
+body:has(#fleets) > * { max-width: 120rem; }
 td.wide { white-space: normal; overflow-wrap: anywhere; min-width: 12rem; }
 code, .log { font-family: ui-monospace, "SF Mono", Menlo, Consolas, monospace; font-size: .82rem; }
 .log { max-height: 20rem; overflow: auto; overflow-wrap: anywhere; }
