@@ -18,6 +18,17 @@ const nodeCount = (description: string) =>
   z.union([z.int().min(1), z.string().regex(/^([1-9][0-9]?|100)%$/)]).meta({ description, intOrString: true });
 const duration = (description: string) => z.string().max(20).regex(durationPattern).meta({ description });
 
+/**
+ * The fields that `epochd fleet` patches in. They have no default, because `helm upgrade --force` removes them, and that
+ * must not resume a rollout.
+ */
+export const controlsSchema = z.object({
+  paused: z.boolean().describe("start no more nodes; nodes in progress finish"),
+  abort: z.boolean().describe("start no more nodes; nodes in progress roll back"),
+  undo: z.boolean().describe("roll all nodes back to the last proven images"),
+  resumedAt: z.iso.datetime().describe("failures before this time are ignored; set it to resume a stopped rollout"),
+}).partial();
+
 export const specSchema = z.object({
   workload: z.object({
     kind: z.enum(["DaemonSet", "Deployment"]).default("DaemonSet"),
@@ -36,20 +47,18 @@ export const specSchema = z.object({
   wave: nodeCount("how many nodes change concurrently after the canary nodes").default("25%"),
   deadline: duration("timeout for updating one node, including probation and drain; the rollout stops if it expires")
     .default("15m"),
-  paused: z.boolean().default(false).describe("start no more nodes; nodes in progress finish"),
-  abort: z.boolean().default(false).describe("start no more nodes; nodes in progress roll back"),
-  undo: z.boolean().default(false).describe("roll all nodes back to the last proven images"),
   recreate: z.boolean().default(false).describe(
     "delete pods, in waves, to apply template changes that cannot be patched in",
   ),
-  resumedAt: z.iso.datetime().optional().describe(
-    "failures before this time are ignored; set it to resume a stopped rollout",
-  ),
+  ...controlsSchema.shape,
 });
 
 /** CEL validation rules for the CRD, each with the error message that the API server returns. */
 export const specRules: readonly { readonly rule: string; readonly message: string }[] = [
-  { rule: "!(self.abort && self.undo)", message: "abort and undo are mutually exclusive: undo rolls back all nodes" },
+  {
+    rule: "!(has(self.abort) && self.abort && has(self.undo) && self.undo)",
+    message: "abort and undo are mutually exclusive: undo rolls back all nodes",
+  },
   { rule: "self.workload == oldSelf.workload", message: "workload is immutable: create another EnvoyFleet" },
 ];
 
@@ -64,19 +73,22 @@ export type ParsedSpec =
 
 /**
  * Parses an EnvoyFleet's `spec`. The API server has validated it, but an older CRD may have accepted invalid values.
+ *
+ * @param controls The previous values, for those of these fields that the spec lacks.
  */
-export function parseFleetSpec(value: unknown): ParsedSpec {
+export function parseFleetSpec(value: unknown, controls: z.infer<typeof controlsSchema> = {}): ParsedSpec {
   const read = specSchema.safeParse(value);
   if (!read.success) {
     const [issue] = read.error.issues;
     return { kind: "refused", problem: `spec.${issue!.path.join(".")}: ${issue!.message}` };
   }
-  const { workload, canary, canaryNodes, wave, deadline, resumedAt, ...flags } = read.data;
+  const { workload, canary, canaryNodes, wave, deadline, resumedAt, ...flags } = { ...controls, ...read.data };
   const named = canaryNodes !== undefined && canaryNodes.length > 0;
   return {
     kind: "read",
     workload,
     spec: {
+      ...{ paused: false, abort: false, undo: false },
       ...flags,
       canary: named ? { kind: "named", nodes: canaryNodes } : parseNodeCount(canary),
       wave: parseNodeCount(wave),

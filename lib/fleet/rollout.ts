@@ -29,8 +29,11 @@ export interface Rollout {
 /** One pod's state within a rollout. */
 export interface PodRolloutState {
   readonly pod: Pod;
-  /** `silent` means that the pod's epochd is unreachable. The rollout neither changes such a pod nor waits for it. */
-  readonly kind: "arrived" | "behind" | "in_progress" | "failed" | "silent";
+  /**
+   * `silent` means that the pod's epochd is unreachable. The rollout neither changes such a pod nor waits for it.
+   * `suspect` means that the pod has the target, but that the target has failed in another pod.
+   */
+  readonly kind: "arrived" | "behind" | "in_progress" | "failed" | "suspect" | "silent";
   /** What the pod needs next in order to reach the target. */
   readonly progress: Progress;
   /** When the operator started to change this pod or to wait for it, in milliseconds since the Unix epoch. */
@@ -52,9 +55,14 @@ export function hasPassedCanaryChecks({ kind, isChecked }: PodRolloutState): boo
  * bootstrap.
  */
 export function findActiveRollout(fleet: Fleet): Rollout | undefined {
-  return listRollouts(fleet).find(({ podStates }) =>
-    podStates.some(({ kind }) => kind !== "arrived" && kind !== "silent")
+  return listRollouts(fleet).find((rollout) =>
+    hasFailedTarget(rollout) || rollout.podStates.some(({ kind }) => kind !== "arrived" && kind !== "silent")
   );
+}
+
+/** Whether a new bootstrap or image has failed. Deleting the pod in which it failed does not change that. */
+function hasFailedTarget({ aspect, isRollback, failures }: Omit<Rollout, "podStates">): boolean {
+  return aspect !== "template" && !isRollback && failures.length > 0;
 }
 
 /**
@@ -141,8 +149,9 @@ function computePodState(
   );
   const withKind = (kind: PodRolloutState["kind"]): PodRolloutState => ({ pod, kind, progress, sinceMs, isChecked });
   if (failures.some((failure) => failure.pod === pod.name)) return withKind("failed");
+  const atTarget = withKind(hasFailedTarget(rollout) ? "suspect" : "arrived");
   // A pod that completed the change stays complete even if its epochd is briefly unreachable.
-  if (marker?.arrived === true && !contradictsGoal(pod, aspect, goal)) return withKind("arrived");
+  if (marker?.arrived === true && !contradictsGoal(pod, aspect, goal)) return atTarget;
   if (marker !== undefined && !marker.arrived) return withKind("in_progress");
   if (isUnreachable(pod)) return withKind("silent");
   // The pod already had these images, so it is not a failure of this rollout if its standby container cannot take over.
@@ -154,9 +163,9 @@ function computePodState(
   if (progress.kind !== "there") return withKind("behind");
   // The rollout waits for named canary nodes, so run the checks now on one that got the change outside the rollout.
   const isNamedCanary = spec.canary.kind === "named" && spec.canary.nodes.includes(pod.node);
-  return isNamedCanary && !isRollback && !isNewFleet && !isChecked
+  return isNamedCanary && !isRollback && !isNewFleet && !isChecked && atTarget.kind === "arrived"
     ? { ...withKind("behind"), progress: { kind: "act", action: { kind: "check" } } }
-    : withKind("arrived");
+    : atTarget;
 }
 
 /** Returns a pod's state in a pod template rollout. A replacement pod counts as in progress until it is Ready. */

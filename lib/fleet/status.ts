@@ -27,7 +27,7 @@ import {
   findServingContainer,
   getLeadingStatus,
 } from "./progress.ts";
-import { parseFleetSpec } from "./resource.ts";
+import { controlsSchema, parseFleetSpec } from "./resource.ts";
 import { computeReadiness, describeTemplateDrift, type Readiness } from "./readiness.ts";
 
 const count = z.int().min(0);
@@ -84,6 +84,7 @@ export const statusSchema = z.object({
   failures: z.array(failure).optional(),
   blocked: z.array(z.object({ pod: z.string(), target: z.string(), since: z.iso.datetime() })).optional()
     .describe("pods that the operator waits for before it can change them; they fail when spec.deadline expires"),
+  controls: controlsSchema.optional().describe("the values that apply while these fields are absent from the spec"),
   conditions: z.array(condition).optional(),
   members: z.array(member).optional(),
 });
@@ -118,8 +119,11 @@ export function toNamedStatus({ metadata, spec, status = {} }: {
   };
 }
 
+/** The part of the status that cannot be derived from the cluster. The operator keeps a copy outside the EnvoyFleet. */
+export const savedStatusSchema = statusSchema.pick({ proven: true, failures: true, controls: true });
+
 /** Extracts the operator's persisted state from an EnvoyFleet's status. */
-export function readPersistedState(status: FleetStatus | undefined): PersistedFleetState {
+export function readPersistedState(status: Partial<FleetStatus> | undefined): PersistedFleetState {
   const blocked = status?.blocked?.map(({ since, ...rest }) => ({ ...rest, sinceMs: Date.parse(since) }));
   return {
     ...(blocked === undefined ? {} : { blocked }),
@@ -142,7 +146,7 @@ export function buildFleetStatus(
   generation: number,
   previous: FleetStatus | undefined,
 ): FleetStatus {
-  const { persisted: { failures }, pods } = fleet;
+  const { persisted: { failures }, pods, spec: { paused, abort, undo, resumedAtMs } } = fleet;
   const { template: _template, ...proven } = fleet.persisted.proven;
   const rollout = findActiveRollout(fleet);
   const members = pods.filter(({ terminating }) => !terminating)
@@ -166,6 +170,7 @@ export function buildFleetStatus(
       return { ...rest, at: formatTimestamp(atMs), active: current.includes(one) };
     }),
     blocked: fleet.persisted.blocked?.map(({ sinceMs, ...rest }) => ({ ...rest, since: formatTimestamp(sinceMs) })),
+    controls: { paused, abort, undo, resumedAt: resumedAtMs === 0 ? undefined : new Date(resumedAtMs).toISOString() },
     conditions,
     members,
   };
@@ -257,6 +262,7 @@ const STATES = {
   behind: "behind",
   in_progress: "moving",
   failed: "failed",
+  suspect: "failed",
   silent: "silent",
 } as const;
 
@@ -276,15 +282,18 @@ function buildNodeStatusEntry(
   // `liveAt` is derived from two clocks and a network delay, so it jitters. Keep the previous value for the same epoch.
   const isSame = reported.liveAt !== undefined && previous?.epoch === reported.epoch &&
     Math.abs(Date.parse(previous?.liveAt ?? "") - Date.parse(reported.liveAt)) < 10_000;
-  const isHeld = rollout !== undefined && podState?.kind === "behind" &&
+  const isSuspect = podState?.kind === "suspect";
+  const isHeld = rollout !== undefined && (podState?.kind === "behind" || (isSuspect && podState.isChecked)) &&
     (spec.paused || isRolloutStopped(rollout, fleet));
+  const suspicion = isSuspect ? `has the version that failed on ${rollout!.failures.at(-1)!.node}` : undefined;
   const standbyProblem = slot === undefined || pod.images === undefined
     ? undefined
     : describeStandbyProblem(checkStandbyContainerCanTakeOver(pod, otherSlot(slot)));
   const isWaitedFor = podState?.kind === "in_progress" || (podState?.kind === "behind" && !isHeld);
   const wait = isWaitedFor && podState.progress.kind === "wait" ? `waiting for ${podState.progress.for}` : undefined;
   // A standby also checks a bootstrap that the rollout has rejected. That is no problem of a node that never loaded it.
-  const problem = reported.problem ?? wait ?? (rollout?.aspect === "bootstrap" ? undefined : standbyProblem);
+  const problem = reported.problem ?? suspicion ?? wait ??
+    (rollout?.aspect === "bootstrap" ? undefined : standbyProblem);
   return {
     ...reported,
     problem,

@@ -122,30 +122,27 @@ spec:
                   maxLength: 20
                   pattern: ^(?:\d+(?:\.\d+)?(?:ms|s|m|h))+$
                   description: timeout for updating one node, including probation and drain; the rollout stops if it expires
-                paused:
-                  default: false
-                  description: start no more nodes; nodes in progress finish
-                  type: boolean
-                abort:
-                  default: false
-                  description: start no more nodes; nodes in progress roll back
-                  type: boolean
-                undo:
-                  default: false
-                  description: roll all nodes back to the last proven images
-                  type: boolean
                 recreate:
                   default: false
                   description: delete pods, in waves, to apply template changes that cannot be patched in
                   type: boolean
+                paused:
+                  type: boolean
+                  description: start no more nodes; nodes in progress finish
+                abort:
+                  type: boolean
+                  description: start no more nodes; nodes in progress roll back
+                undo:
+                  type: boolean
+                  description: roll all nodes back to the last proven images
                 resumedAt:
-                  description: failures before this time are ignored; set it to resume a stopped rollout
                   type: string
                   format: date-time
+                  description: failures before this time are ignored; set it to resume a stopped rollout
               required:
                 - workload
               x-kubernetes-validations:
-                - rule: "!(self.abort && self.undo)"
+                - rule: "!(has(self.abort) && self.abort && has(self.undo) && self.undo)"
                   message: "abort and undo are mutually exclusive: undo rolls back all nodes"
                 - rule: self.workload == oldSelf.workload
                   message: "workload is immutable: create another EnvoyFleet"
@@ -254,6 +251,23 @@ spec:
                       - pod
                       - target
                       - since
+                controls:
+                  description: the values that apply while these fields are absent from the spec
+                  type: object
+                  properties:
+                    paused:
+                      type: boolean
+                      description: start no more nodes; nodes in progress finish
+                    abort:
+                      type: boolean
+                      description: start no more nodes; nodes in progress roll back
+                    undo:
+                      type: boolean
+                      description: roll all nodes back to the last proven images
+                    resumedAt:
+                      type: string
+                      format: date-time
+                      description: failures before this time are ignored; set it to resume a stopped rollout
                 conditions:
                   type: array
                   items:

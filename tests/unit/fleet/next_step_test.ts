@@ -7,6 +7,7 @@ import assert from "node:assert/strict";
 import type { NodeProbation } from "../../../lib/fleet/model.ts";
 import { computeNextActionForPod } from "../../../lib/fleet/progress.ts";
 import { nextStep, predictFleetAfter } from "../../../lib/fleet/next_step.ts";
+import { buildFleetStatus } from "../../../lib/fleet/status.ts";
 import { type Flaw, formatOperatorStep, SimulatedFleet, SPEC } from "../../support/fleet_world.ts";
 
 const OLD = { images: { a: "envoy:1", b: "envoy:1" }, bootstrap: "one" };
@@ -117,6 +118,43 @@ Deno.test("a new pod starts with the fleet's last proven bootstrap and gets a ch
   assert.equal(world.nodes[3]!.bootstrap, "one");
   assert.equal(runUntilIdle(world).at(-2), "proven");
   assert.equal(world.forNewPods, "two");
+});
+
+/** Returns the phase and the nodes' states after all pods got new names, as their replacements do. */
+function describeWithRenamedPods({ fleet }: SimulatedFleet, count = fleet.pods.length): readonly string[] {
+  const renamed = { ...fleet, pods: fleet.pods.slice(0, count).map((pod) => ({ ...pod, name: `${pod.name}-new` })) };
+  const step = nextStep(renamed);
+  assert.equal(formatOperatorStep(step), "wait for a new target or a resume");
+  const { phase, members } = buildFleetStatus(renamed, step, 1, undefined);
+  return [phase, ...members!.map(({ state }) => state)];
+}
+
+for (const change of [{ bootstrap: "two" }, { images: NEW_IMAGES }]) {
+  const [aspect] = Object.keys(change);
+  Deno.test(`new pods that start with the failed ${aspect} are not current, and do not complete the rollout`, () => {
+    const world = createStableFleet(2, { "two": "bad_traffic", "envoy:2": "bad_traffic" });
+    world.goal = { ...OLD, ...change };
+    runUntilIdle(world);
+    world.forNewPods = undefined;
+    for (const at of [0, 1]) {
+      world.recreatePod(at);
+      world.nodes[at]!.approved = ["one"];
+    }
+    world.forNewPods = "one";
+    assert.deepEqual(describeWithRenamedPods(world), ["Stopped", "failed", "failed"]);
+  });
+}
+
+Deno.test("deleting the only pod in which a bootstrap has failed does not publish that bootstrap", () => {
+  const world = createStableFleet(2);
+  world.goal = { ...OLD, bootstrap: "two" };
+  while (world.fleet.pods[0]!.changeMarkers.bootstrap?.arrived !== true) {
+    world.applyOperatorStep(nextStep(world.fleet));
+    world.advanceTime(10_000);
+  }
+  world.nodes[1]!.refused.push({ bootstrap: "two", detail: "address_in_use" });
+  runUntilIdle(world);
+  assert.deepEqual(describeWithRenamedPods(world, 1), ["Stopped", "held"]);
 });
 
 Deno.test("a new image goes to the standby slot, which takes over, and then to the other slot", () => {
