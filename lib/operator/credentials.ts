@@ -1,5 +1,5 @@
 /**
- * The credentials for the pods' API: generated into an empty Secret, or read from the user's files.
+ * The credentials for the pods' API: generated into a Secret, or read from the user's files.
  *
  * @module
  */
@@ -16,13 +16,13 @@ const REFRESH_INTERVAL_MS = 10_000;
 const SECRET_KEYS = ["ca.crt", "tls.crt", "tls.key", "keys", "key"] as const;
 type SecretKey = typeof SECRET_KEYS[number];
 
-/** The Secret with the generated credentials. Any replica fills it when it is empty, and none ever overwrites it. */
+/** The Secret with the generated credentials. Any replica creates it when it is missing, and none ever overwrites it. */
 export class GeneratedCredentials {
   #current: { readonly ca: string; readonly key: string; readonly readAtMs: number } | undefined;
   #loggedProblem: string | undefined;
 
   constructor(
-    private readonly kubernetes: Pick<Kubernetes, "readSecret" | "writeSecretData">,
+    private readonly kubernetes: Pick<Kubernetes, "readSecret" | "fillSecret">,
     private readonly secret: string,
     private readonly serverName: string,
     private readonly log: OperatorLog,
@@ -35,8 +35,8 @@ export class GeneratedCredentials {
   }
 
   /**
-   * Reads the Secret unless it was read recently, and fills it if it is empty. Returns whether credentials are
-   * available. If the Secret becomes unusable, the previous ones stay in use, since running pods still have them.
+   * Reads the Secret unless it was read recently, and fills it if it is missing or empty. Returns whether credentials
+   * are available. If the Secret becomes unusable, the previous ones stay in use, since running pods still have them.
    *
    * @throws If the API server is unreachable or returns a transient error.
    */
@@ -47,7 +47,7 @@ export class GeneratedCredentials {
       const data = await this.#readOrGenerate();
       const missing = SECRET_KEYS.filter((name) => !data[name]);
       if (missing.length > 0) {
-        problem = `it lacks ${missing.join(", ")}; remove all its data to generate new credentials`;
+        problem = `it lacks ${missing.join(", ")}; delete it to generate new credentials`;
       } else this.#current = { ca: data["ca.crt"]!, key: data.key!.trim(), readAtMs: this.nowMs() };
     } catch (error) {
       problem = describePermanentError(error);
@@ -61,15 +61,15 @@ export class GeneratedCredentials {
   }
 
   async #readOrGenerate(): Promise<Readonly<Partial<Record<SecretKey, string>>>> {
-    const { data, resourceVersion } = await this.kubernetes.readSecret(this.secret);
+    const data = await this.kubernetes.readSecret(this.secret);
     if (Object.keys(data).length > 0) return data;
     const generated = await generateSecretData(this.serverName);
     try {
-      await this.kubernetes.writeSecretData(this.secret, resourceVersion, generated);
+      await this.kubernetes.fillSecret(this.secret, generated);
     } catch (error) {
       if (getStatusCode(error) !== 409) throw error;
-      // The Secret changed since it was read, usually because another replica filled it.
-      const { data } = await this.kubernetes.readSecret(this.secret);
+      // Another replica has filled the Secret since it was read.
+      const data = await this.kubernetes.readSecret(this.secret);
       if (Object.keys(data).length === 0) throw error;
       return data;
     }

@@ -15,6 +15,7 @@ import {
   ResponseContext,
   ServerConfiguration,
   setHeaderOptions,
+  type V1ConfigMap,
   type V1Lease,
   type V1ObjectMeta,
   type V1Pod,
@@ -28,6 +29,7 @@ import { GROUP, KIND, PLURAL, VERSION, type Workload } from "../fleet/resource.t
 import type { ObservedWorkload } from "../fleet/model.ts";
 import type { FleetStatus } from "../fleet/status.ts";
 import { formatSelector, isControlledBy, isRolledByKubernetes, toObservedWorkload } from "./objects.ts";
+import { type Revision, toRevisions } from "./revisions.ts";
 
 export interface FleetObject {
   readonly metadata: V1ObjectMeta;
@@ -38,6 +40,8 @@ export interface FleetObject {
 export interface WorkloadObject {
   readonly pods: readonly V1Pod[];
   readonly template: V1PodTemplateSpec;
+  /** The current template and those of its pods. Empty if Kubernetes itself replaces the pods. */
+  readonly revisions: readonly Revision[];
   readonly observed: ObservedWorkload;
   /** True if Kubernetes itself replaces the pods when the template changes (any strategy other than `OnDelete`). */
   readonly isRolledByKubernetes: boolean;
@@ -72,7 +76,8 @@ export class Kubernetes {
   readonly #leases: CoordinationV1Api;
   readonly #custom: CustomObjectsApi;
 
-  constructor(config: KubeConfig, readonly namespace: string) {
+  /** @param owner The ServiceAccount that owns the ConfigMaps and Secrets that this client writes. */
+  constructor(config: KubeConfig, readonly namespace: string, private readonly owner?: string) {
     const cluster = config.getCurrentCluster();
     if (cluster === null) throw new Error("no API server is configured");
     const configuration = createConfiguration({
@@ -103,38 +108,60 @@ export class Kubernetes {
       ? await this.#apps.readNamespacedDaemonSet({ name, namespace })
       : await this.#apps.readNamespacedDeployment({ name, namespace });
     const { metadata, spec } = workload;
-    const { items } = await this.#core.listNamespacedPod({ namespace, labelSelector: formatSelector(spec!.selector) });
+    const selection = { namespace, labelSelector: formatSelector(spec!.selector) };
+    const { items } = await this.#core.listNamespacedPod(selection);
+    // Read these after the pods, so that they include the revision of the newest pod.
+    const revisions = isRolledByKubernetes(workload)
+      ? []
+      : toRevisions((await this.#apps.listNamespacedControllerRevision(selection)).items, metadata!.uid);
     return {
       // An evicted pod of a Deployment stays in phase Failed until it is garbage collected.
       pods: items.filter((pod) => isControlledBy(pod, kind, metadata!) && pod.status?.phase !== "Failed"),
       template: spec!.template,
+      revisions,
       observed: toObservedWorkload(kind, workload),
       isRolledByKubernetes: isRolledByKubernetes(workload),
     };
   }
 
-  /** Returns the value of one key of a ConfigMap, or undefined if the key is missing. */
-  async readConfigMapValue(name: string, key: string): Promise<string | undefined> {
-    return (await this.#core.readNamespacedConfigMap({ name, namespace: this.namespace })).data?.[key];
+  async readConfigMap(name: string): Promise<V1ConfigMap> {
+    return await this.#core.readNamespacedConfigMap({ name, namespace: this.namespace });
   }
 
-  /** Replaces all data of a ConfigMap with a single key. */
-  async replaceConfigMapData(name: string, key: string, value: string): Promise<void> {
-    const body = [{ op: "add", path: "/data", value: { [key]: value } }];
-    await this.#core.patchNamespacedConfigMap({ name, namespace: this.namespace, body }, asJsonPatch);
+  /** Replaces either the operator's data or its annotations in a ConfigMap, which is created if it is missing. */
+  async applyConfigMap(name: string, part: "data" | "annotations", entries: Record<string, string>): Promise<void> {
+    const object = await this.#buildOwnedObject("ConfigMap", name);
+    const body = part === "data"
+      ? { ...object, data: entries }
+      : { ...object, metadata: { ...object.metadata, annotations: entries } };
+    const request = { name, namespace: this.namespace, body, fieldManager: `epochd-operator-${part}`, force: true };
+    await this.#core.patchNamespacedConfigMap(request, asApply);
   }
 
-  /** Returns a Secret's entries, decoded as text. */
-  async readSecret(name: string): Promise<{ readonly data: SecretData; readonly resourceVersion: string }> {
-    const { data = {}, metadata } = await this.#core.readNamespacedSecret({ name, namespace: this.namespace });
-    const entries = Object.entries(data).map(([key, value]) => [key, Buffer.from(value, "base64").toString()]);
-    return { data: Object.fromEntries(entries), resourceVersion: metadata!.resourceVersion! };
+  /** Returns a Secret's entries, decoded as text. A missing Secret has none. */
+  async readSecret(name: string): Promise<SecretData> {
+    const secret = await this.#core.readNamespacedSecret({ name, namespace: this.namespace }).catch(ignoreNotFound);
+    return convertEncoding(secret?.data ?? {}, "base64", "utf8");
   }
 
-  /** Adds entries to a Secret. Rejects with status 409 if the Secret has changed since `resourceVersion`. */
-  async writeSecretData(name: string, resourceVersion: string, stringData: SecretData): Promise<void> {
-    const body = { metadata: { resourceVersion }, stringData };
-    await this.#core.patchNamespacedSecret({ name, namespace: this.namespace, body }, asStrategicMerge);
+  /** Creates a Secret, or fills an empty one. Rejects with status 409 if it already has other values for these keys. */
+  async fillSecret(name: string, data: SecretData): Promise<void> {
+    const body = { ...await this.#buildOwnedObject("Secret", name), data: convertEncoding(data, "utf8", "base64") };
+    // A new field manager conflicts with every earlier writer.
+    const fieldManager = `epochd-operator-${crypto.randomUUID()}`;
+    await this.#core.patchNamespacedSecret({ name, namespace: this.namespace, body, fieldManager }, asApply);
+  }
+
+  /**
+   * Builds an object for server-side apply. Unlike a POST, that lets RBAC limit `create` to one name. The object has no
+   * labels, because Argo CD would prune one with the release's.
+   */
+  async #buildOwnedObject(kind: string, name: string) {
+    const { namespace, owner } = this;
+    if (owner === undefined) return { apiVersion: "v1", kind, metadata: { name } };
+    const { metadata } = await this.#core.readNamespacedServiceAccount({ name: owner, namespace });
+    const ownerReferences = [{ apiVersion: "v1", kind: "ServiceAccount", name: owner, uid: metadata!.uid }];
+    return { apiVersion: "v1", kind, metadata: { name, ownerReferences } };
   }
 
   async patchPod(name: string, body: object): Promise<void> {
@@ -196,8 +223,17 @@ export class Kubernetes {
   }
 }
 
+function convertEncoding(data: SecretData, from: "base64" | "utf8", to: "base64" | "utf8"): SecretData {
+  return Object.fromEntries(Object.entries(data).map(([key, value]) => [key, Buffer.from(value, from).toString(to)]));
+}
+
 const asStrategicMerge = setHeaderOptions("Content-Type", PatchStrategy.StrategicMergePatch);
-const asJsonPatch = setHeaderOptions("Content-Type", PatchStrategy.JsonPatch);
+const asApply = setHeaderOptions("Content-Type", PatchStrategy.ServerSideApply);
+
+/** A rejection handler that turns status 404 into undefined, and rethrows any other error. */
+export function ignoreNotFound(error: unknown): undefined {
+  if (getStatusCode(error) !== 404) throw error;
+}
 
 /** Returns the HTTP status of an API server error, or undefined if there was no response. */
 export function getStatusCode(error: unknown): number | undefined {

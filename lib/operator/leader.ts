@@ -6,7 +6,7 @@
 
 import { type V1Lease, V1MicroTime } from "@kubernetes/client-node";
 import { LEASE_LABEL } from "../fleet/operator_lease.ts";
-import { getStatusCode } from "./kubernetes.ts";
+import { getStatusCode, ignoreNotFound } from "./kubernetes.ts";
 
 export interface Leases {
   readLease(name: string): Promise<V1Lease>;
@@ -70,12 +70,7 @@ export class LeaderElection {
   }
 
   async #readLease(): Promise<V1Lease | undefined> {
-    try {
-      return await this.leases.readLease(this.name);
-    } catch (error) {
-      if (getStatusCode(error) === 404) return undefined;
-      throw error;
-    }
+    return await this.leases.readLease(this.name).catch(ignoreNotFound);
   }
 
   async #writeLease(atMs: number, write: (body: V1Lease) => Promise<V1Lease>, old: V1Lease | undefined): Promise<void> {

@@ -28,6 +28,7 @@ interface Flags extends CertificateFiles {
   readonly apiServerName: string;
   readonly apiKey?: string;
   readonly credentialsSecret?: string;
+  readonly owner?: string;
   readonly listen: ListenAddress;
   readonly kubeconfig?: string;
 }
@@ -67,7 +68,7 @@ export async function main(args: readonly string[], stop: AbortSignal): Promise<
     const config = new KubeConfig();
     if (flags.kubeconfig === undefined) config.loadFromCluster();
     else config.loadFromFile(flags.kubeconfig);
-    kubernetes = new Kubernetes(config, flags.namespace);
+    kubernetes = new Kubernetes(config, flags.namespace, flags.owner);
     subject = `--listen ${formatHostPort(flags.listen.host, flags.listen.port)}`;
     listener = new OperatorServer(flags.listen);
   } catch (error) {
@@ -178,8 +179,9 @@ function createCommand(): Command {
     .option("--api-key <FILE>", "file containing an epochd API key with the read role")
     .option(
       "--credentials-secret <NAME>",
-      "Secret to fill with a generated certificate and API key if it is empty; the default for --api-ca and --api-key",
+      "Secret to create with a generated certificate and API key; the default for --api-ca and --api-key",
     )
+    .option("--owner <NAME>", "ServiceAccount whose deletion also deletes the operator's Secret and ConfigMaps")
     .option("--api-port <PORT>", "port of the pods' epochd API; slot b uses the next port", parsePort, 9902)
     .option("--listen <ADDRESS>", "address for metrics, health checks and the fleet status page", parseAddress, {
       kind: "tcp",

@@ -13,7 +13,6 @@ import type {
   V1Pod,
   V1PodSpec,
   V1PodStatus,
-  V1PodTemplateSpec,
   V1Volume,
 } from "@kubernetes/client-node";
 import {
@@ -30,6 +29,7 @@ import {
 } from "../fleet/model.ts";
 import type { Workload } from "../fleet/resource.ts";
 import { sha256 } from "../base/content.ts";
+import { listTemplateDifferences, type Revision } from "./revisions.ts";
 
 export const APPROVALS_ANNOTATION = "epochd.dev/approved-bootstrap";
 export const ACTIVE_SLOT_ANNOTATION = "epochd.dev/active-slot";
@@ -152,7 +152,7 @@ function findConfigMapEntry(
 }
 
 /** Converts a Kubernetes pod and the status of its epochd containers into the fleet model. */
-export function toFleetPod(object: V1Pod, template: V1PodTemplateSpec, slotStatuses: Pod["slotStatuses"]): Pod {
+export function toFleetPod(object: V1Pod, revisions: readonly Revision[], slotStatuses: Pod["slotStatuses"]): Pod {
   const { metadata = {}, spec, status } = object;
   const annotations = metadata.annotations ?? {};
   const active = annotations[ACTIVE_SLOT_ANNOTATION];
@@ -171,7 +171,7 @@ export function toFleetPod(object: V1Pod, template: V1PodTemplateSpec, slotStatu
     pulls: getImagePulls(object, changeMarkers.images),
     approvals: approved?.split(/[\s,]+/).filter((word) => word !== ""),
     changeMarkers,
-    differences: template.spec === undefined ? [] : listTemplateDifferences(template.spec, spec!),
+    differences: listTemplateDifferences(object, revisions),
   };
 }
 
@@ -277,42 +277,4 @@ export function buildPodPatch({ action, mark }: Change, { metadata, status }: V1
     : undefined;
   const { resourceVersion } = metadata ?? {};
   return { metadata: { resourceVersion, annotations }, ...(containers === undefined ? {} : { spec: { containers } }) };
-}
-
-const CONTAINER_FIELDS = ["command", "args", "env", "ports", "resources", "volumeMounts", "securityContext"] as const;
-
-/**
- * Lists the container fields in which a pod does not match its template. The images of the two Envoy containers are
- * ignored, as is anything that was injected into the pod, such as tokens and sidecars.
- */
-export function listTemplateDifferences(template: V1PodSpec, pod: V1PodSpec): readonly string[] {
-  const lists = ["initContainers", "containers"] as const;
-  return lists.flatMap((list) =>
-    (template[list] ?? []).flatMap((wanted) => {
-      const path = `${list}[${wanted.name}]`;
-      const found = pod[list]?.find(({ name }) => name === wanted.name);
-      if (found === undefined) return [path];
-      const isSlot = list === "containers" && /^envoy-[ab]$/.test(wanted.name);
-      const fields: readonly (keyof V1Container)[] = isSlot ? CONTAINER_FIELDS : ["image", ...CONTAINER_FIELDS];
-      return fields.filter((field) => !containsFields(found[field], wanted[field])).map((field) => `${path}.${field}`);
-    })
-  );
-}
-
-/**
- * Whether `actual` contains everything in `wanted`. List items are matched by name if they have one, otherwise by
- * index.
- */
-function containsFields(actual: unknown, wanted: unknown): boolean {
-  if (wanted === undefined || wanted === null) return true;
-  if (Array.isArray(wanted)) {
-    return Array.isArray(actual) && wanted.every((one, at) => {
-      const name = (one as { name?: string } | null)?.name;
-      const other = name === undefined ? actual[at] : actual.find((candidate) => candidate?.name === name);
-      return containsFields(other, one);
-    });
-  }
-  if (typeof wanted !== "object") return actual === wanted;
-  return typeof actual === "object" && actual !== null &&
-    Object.entries(wanted).every(([key, value]) => containsFields((actual as Record<string, unknown>)[key], value));
 }

@@ -7,15 +7,22 @@
 import type { V1Pod } from "@kubernetes/client-node";
 import { getErrorMessage } from "../base/errors.ts";
 import { sha256 } from "../base/content.ts";
-import type { Failure, Fleet, Goal, PersistedFleetState, Pod, Step } from "../fleet/model.ts";
+import type { Failure, Fleet, Goal, PersistedFleetState, Step } from "../fleet/model.ts";
 import { nextStep, predictFleetAfter } from "../fleet/next_step.ts";
 import { KIND, parseFleetSpec } from "../fleet/resource.ts";
-import { buildFleetStatus, buildUnusableStatus, type FleetStatus, readPersistedState } from "../fleet/status.ts";
+import {
+  buildFleetStatus,
+  buildUnusableStatus,
+  type FleetStatus,
+  readPersistedState,
+  savedStatusSchema,
+} from "../fleet/status.ts";
 import type { PodStatusPoller } from "./status_poller.ts";
 import {
   describePermanentError,
   type FleetObject,
   getStatusCode,
+  ignoreNotFound,
   isApiServerError,
   type Kubernetes,
   type ObjectEvent,
@@ -31,13 +38,17 @@ import {
   hasTwoEnvoyContainers,
   toFleetPod,
 } from "./objects.ts";
+import { findNewRevisionLabel, REVISION_LABEL } from "./revisions.ts";
 
 export type ReconcileResult = "changed" | "waits";
+
+/** The annotation of the ConfigMap for new pods that has a copy of the fleet's persisted state. */
+const SAVED_STATUS_ANNOTATION = "epochd.dev/saved-status";
 
 /** The desired bootstrap and the one that new pods start with, as read from their ConfigMaps. */
 interface Bootstrap {
   readonly text?: string;
-  readonly forNewPods?: ConfigMapEntry & { readonly text?: string };
+  readonly forNewPods?: ConfigMapEntry & { readonly text?: string; readonly savedStatus?: string };
 }
 
 /** Reconciles EnvoyFleets. It keeps no state between passes. */
@@ -76,7 +87,9 @@ export class FleetReconciler {
     const objects = workload.pods;
     const bootstrap = await this.#readBootstrap(workload);
     const published = bootstrap.forNewPods;
-    const persisted = readPersistedState(object.status);
+    const status = await this.#saveOrRestoreStatus(object, published);
+    const persisted = readPersistedState(status);
+    const { spec } = parseFleetSpec(object.spec, status?.controls) as typeof read;
     const isChanging = ({ metadata }: V1Pod) =>
       persisted.blocked?.some(({ pod }) => pod === metadata?.name) === true ||
       Object.entries(metadata?.annotations ?? {}).some(([key, value]) =>
@@ -87,22 +100,18 @@ export class FleetReconciler {
     if (isNewGeneration) { for (const pod of objects) this.poller.invalidate(pod); }
     const slotStatuses = await this.poller.refreshAndGetStatusLookup(objects, isChanging);
     let fleet: Fleet = {
-      spec: read.spec,
-      goal: buildDesiredFleetState(workload, bootstrap.text, read.spec.recreate),
+      spec,
+      goal: buildDesiredFleetState(workload, bootstrap.text, spec.recreate),
       workload: workload.observed,
       forNewPods: published && { bootstrap: published.text && sha256(published.text) },
       bootstrapConfigMap: findBootstrapSource(workload.template.spec!)?.configMap,
       persisted,
-      pods: objects.map((pod) =>
-        ignoreTemplateDriftIfRolledByKubernetes(
-          toFleetPod(pod, workload.template, slotStatuses(pod)),
-          workload.isRolledByKubernetes,
-        )
-      ),
+      pods: objects.map((pod) => toFleetPod(pod, workload.revisions, slotStatuses(pod))),
       nodesWithoutPod: Math.max(0, workload.observed.podCount - objects.length),
       nowMs: Date.now(),
     };
     try {
+      if (await this.#updateRevisionLabels(workload)) return "changed";
       while (true) {
         const step = nextStep(fleet);
         if (!this.isLeader()) return "waits";
@@ -120,6 +129,33 @@ export class FleetReconciler {
       if (getStatusCode(error) === 409 || getStatusCode(error) === 404) return "changed";
       throw error;
     }
+  }
+
+  /** Returns the fleet's status and keeps a copy of it. Returns that copy if the EnvoyFleet was deleted and recreated. */
+  async #saveOrRestoreStatus(
+    { status }: FleetObject,
+    copy: Bootstrap["forNewPods"],
+  ): Promise<Partial<FleetStatus> | undefined> {
+    if (copy === undefined) return status;
+    if (status?.proven === undefined) return savedStatusSchema.parse(JSON.parse(copy.savedStatus ?? "{}"));
+    const text = JSON.stringify(savedStatusSchema.parse(status));
+    if (text !== copy.savedStatus && this.isLeader()) {
+      await this.kubernetes.applyConfigMap(copy.configMap, "annotations", { [SAVED_STATUS_ANNOTATION]: text });
+    }
+    return status;
+  }
+
+  /** Labels the pods that were updated in place with their new revision. Returns whether there were any. */
+  async #updateRevisionLabels({ pods, revisions }: WorkloadObject): Promise<boolean> {
+    let hasChanged = false;
+    for (const pod of pods) {
+      const hash = findNewRevisionLabel(pod, revisions);
+      if (hash === undefined || !this.isLeader()) continue;
+      const { name, resourceVersion } = pod.metadata!;
+      await this.kubernetes.patchPod(name!, { metadata: { resourceVersion, labels: { [REVISION_LABEL]: hash } } });
+      hasChanged = true;
+    }
+    return hasChanged;
   }
 
   async #executeStep(
@@ -156,7 +192,7 @@ export class FleetReconciler {
         return "changed";
       case "hand_on": {
         const { configMap, key } = bootstrap.forNewPods!;
-        await this.kubernetes.replaceConfigMapData(configMap, key, bootstrap.text!);
+        await this.kubernetes.applyConfigMap(configMap, "data", { [key]: bootstrap.text! });
         this.log({ kind: "bootstrap_published", fleet: name, bootstrap: step.bootstrap });
         return "changed";
       }
@@ -204,17 +240,12 @@ export class FleetReconciler {
   async #readBootstrap({ template }: WorkloadObject): Promise<Bootstrap> {
     const source = findBootstrapSource(template.spec!);
     if (source?.isGated !== true) return {};
-    const text = await this.kubernetes.readConfigMapValue(source.configMap, source.key);
+    const text = (await this.kubernetes.readConfigMap(source.configMap)).data?.[source.key];
     const { forNewPods } = source;
     if (forNewPods === undefined) return { text };
-    try {
-      const { configMap, key } = forNewPods;
-      return { text, forNewPods: { ...forNewPods, text: await this.kubernetes.readConfigMapValue(configMap, key) } };
-    } catch (error) {
-      // The chart creates this ConfigMap. The operator has no permission to create it.
-      if (getStatusCode(error) === 404) return { text };
-      throw error;
-    }
+    const { data, metadata } = await this.kubernetes.readConfigMap(forNewPods.configMap).catch(ignoreNotFound) ?? {};
+    const savedStatus = metadata?.annotations?.[SAVED_STATUS_ANNOTATION];
+    return { text, forNewPods: { ...forNewPods, text: data?.[forNewPods.key], savedStatus } };
   }
 
   async #updateStatus(fleet: Fleet, step: Step, object: FleetObject): Promise<void> {
@@ -247,7 +278,7 @@ function buildDesiredFleetState(
   return {
     bootstrap: bootstrap === undefined ? undefined : sha256(bootstrap),
     images: isRolledByKubernetes || !hasTwoEnvoyContainers(spec) ? undefined : getEnvoyContainerImages(spec),
-    template: isRolledByKubernetes || !recreate ? undefined : sha256(JSON.stringify(spec)).slice(0, 12),
+    template: isRolledByKubernetes || !recreate ? undefined : sha256(JSON.stringify(template)).slice(0, 12),
   };
 }
 
@@ -264,10 +295,6 @@ function describeFailureForEvent({ target, node, message }: Failure): string {
 
 function withPersistedState(fleet: Fleet, persisted: PersistedFleetState): Fleet {
   return { ...fleet, persisted };
-}
-
-function ignoreTemplateDriftIfRolledByKubernetes(pod: Pod, isRolledByKubernetes: boolean): Pod {
-  return isRolledByKubernetes ? { ...pod, differences: [] } : pod;
 }
 
 /** Compares two statuses regardless of key order, which the API server does not preserve. */

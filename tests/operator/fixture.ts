@@ -18,7 +18,7 @@ import { until, type UntilOptions } from "../support/until.ts";
 import { ApiServer } from "./api_server.ts";
 import { KEY, SERVER_NAME, SimulatedNodes } from "./simulated_nodes.ts";
 
-const FLEET = "/apis/epochd.dev/v1alpha1/namespaces/edge/envoyfleets/edge";
+export const FLEET = "/apis/epochd.dev/v1alpha1/namespaces/edge/envoyfleets/edge";
 const ACCOUNT = "/CN=system:serviceaccount:edge:edge-epochd-operator";
 /** The nodes' initial bootstrap, as the chart renders it. */
 export const INITIAL_BOOTSTRAP = "one\n";
@@ -125,7 +125,7 @@ export class OperatorFixture implements AsyncDisposable {
     this.ports.push(port);
     const child = new Deno.Command(join(distDir, "epochd-operator"), {
       args: [
-        ...["--namespace", "edge", "--identity", identity],
+        ...["--namespace", "edge", "--identity", identity, "--owner", "edge-epochd-operator"],
         ...[
           "--lease",
           "edge-epochd-operator",

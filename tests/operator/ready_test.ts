@@ -8,7 +8,7 @@ import { installKubernetesOrSkipReason } from "../cluster/support/binaries.ts";
 import { hasOpenssl } from "../support/certificates.ts";
 import { computeHealth, FAILED, HEALTHY, PROGRESSING } from "../support/gitops/health.ts";
 import { until } from "../support/until.ts";
-import { digestOf, OperatorFixture } from "./fixture.ts";
+import { digestOf, FLEET, OperatorFixture } from "./fixture.ts";
 
 const skipReason = await installKubernetesOrSkipReason() ?? (hasOpenssl ? undefined : "openssl is missing");
 
@@ -58,6 +58,24 @@ Deno.test({
       await waitForReason("Paused");
       assert.deepEqual(await getHealth(), { ...PROGRESSING, argo: "Suspended" });
     });
+
+    await t.step(
+      "a fleet that is deleted and created again keeps its pause, its failures and what is proven",
+      async () => {
+        const { proven, failures } = await fixture.fetchEnvoyFleetStatus();
+        await until("the operator has saved the pause", async () => {
+          const { metadata } = await fixture.api.request(
+            "GET",
+            "/api/v1/namespaces/edge/configmaps/edge-epochd-approved",
+          );
+          return JSON.parse(metadata.annotations["epochd.dev/saved-status"]).controls.paused;
+        });
+        await fixture.api.request("DELETE", FLEET);
+        await fixture.createFleet();
+        const status = await fixture.waitForPhase("Paused");
+        assert.deepEqual([status.proven, status.failures], [proven, failures]);
+      },
+    );
 
     await t.step("--watch returns when every node serves the fix", async () => {
       await fixture.patchSpec({ paused: false });

@@ -4,10 +4,11 @@
  *
  * @module
  */
-import type { V1Pod, V1PodTemplateSpec } from "@kubernetes/client-node";
+import type { V1DaemonSet, V1Pod, V1PodTemplateSpec } from "@kubernetes/client-node";
 import type { Slot, SlotStatus } from "../../lib/fleet/model.ts";
 import { sha256 } from "../../lib/base/content.ts";
 import { ACTIVE_SLOT_ANNOTATION, APPROVALS_ANNOTATION, getEnvoyContainerImages } from "../../lib/operator/objects.ts";
+import { REVISION_LABEL } from "../../lib/operator/revisions.ts";
 import { makeCertificate } from "../support/certificates.ts";
 import { type Flaw, SimulatedFleet } from "../support/fleet_world.ts";
 import { pause, until } from "../support/until.ts";
@@ -66,9 +67,8 @@ export class SimulatedNodes implements AsyncDisposable {
 
   async #makePod(nodeIndex: number, template: V1PodTemplateSpec): Promise<void> {
     const { name } = this.world.nodes[nodeIndex]!;
-    const { apiVersion, kind, metadata: owner } = await this.api.request("GET", DAEMON_SET);
-    const ownerReferences = [{ apiVersion, kind, name: owner.name, uid: owner.uid, controller: true }];
-    const metadata = { name: `pod-${name}`, labels: template.metadata!.labels, ownerReferences };
+    const daemonSet = await this.api.request("GET", DAEMON_SET);
+    const metadata = { ...await this.#recordRevision(daemonSet), name: `pod-${name}` };
     await this.api.request("POST", PODS, { metadata, spec: { ...template.spec, nodeName: name } });
     const status = { phase: "Running", podIP: nodeAddress(nodeIndex), conditions: [{ type: "Ready", status: "True" }] };
     await this.api.request("PATCH", `${PODS}/${metadata.name}/status`, { status }, "application/merge-patch+json");
@@ -134,10 +134,33 @@ export class SimulatedNodes implements AsyncDisposable {
     }
   }
 
+  /** Simulates the DaemonSet controller saving the template. Returns the labels and owners of that revision's pods. */
+  async #recordRevision({ apiVersion, kind, metadata: owner = {}, spec }: V1DaemonSet): Promise<object> {
+    const { template } = spec!;
+    const hash = sha256(JSON.stringify(template)).slice(0, 10);
+    const metadata = {
+      labels: { ...template.metadata!.labels, [REVISION_LABEL]: hash },
+      ownerReferences: [{ apiVersion, kind, name: owner.name, uid: owner.uid, controller: true }],
+    };
+    const path = `/apis/apps/v1/namespaces/edge/controllerrevisions/${hash}?fieldManager=test`;
+    const data = { spec: { template } };
+    const revision = {
+      apiVersion,
+      kind: "ControllerRevision",
+      metadata: { ...metadata, name: hash },
+      data,
+      revision: owner.generation,
+    };
+    await this.api.request("PATCH", path, revision, "application/apply-patch+yaml");
+    return metadata;
+  }
+
   /** Simulates the DaemonSet controller reporting that it has seen the current generation. */
   async #observeDaemonSet(): Promise<void> {
-    const { metadata: { generation }, status } = await this.api.request("GET", DAEMON_SET);
+    const daemonSet = await this.api.request("GET", DAEMON_SET);
+    const { metadata: { generation }, status } = daemonSet;
     if (status.observedGeneration === generation) return;
+    await this.#recordRevision(daemonSet);
     const patch = { status: { observedGeneration: generation } };
     await this.api.request("PATCH", `${DAEMON_SET}/status`, patch, "application/merge-patch+json");
   }

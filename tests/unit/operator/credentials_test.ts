@@ -8,7 +8,7 @@ import { tempDir } from "../../support/tempdir.ts";
 
 const SERVER_NAME = "edge.edge.svc";
 
-/** A Secret with the API server's optimistic locking, and the operator replicas that use it. */
+/** A Secret that only one writer can fill, and the operator replicas that use it. */
 class FakeSecret {
   data: SecretData = {};
   version = 1;
@@ -18,11 +18,11 @@ class FakeSecret {
 
   readSecret() {
     if (this.error !== undefined) return Promise.reject(this.error);
-    return Promise.resolve({ data: this.data, resourceVersion: `${this.version}` });
+    return Promise.resolve(this.data);
   }
 
-  writeSecretData(_name: string, resourceVersion: string, data: SecretData) {
-    if (resourceVersion !== `${this.version}`) return Promise.reject({ code: 409 });
+  fillSecret(_name: string, data: SecretData) {
+    if (Object.keys(this.data).length > 0) return Promise.reject({ code: 409 });
     this.data = data;
     this.version++;
     return Promise.resolve();
@@ -85,18 +85,18 @@ Deno.test("an incomplete Secret is reported once and not overwritten", async () 
   secret.data = { "tls.crt": "a", "tls.key": "b", keys: "c" };
   const replica = secret.startReplica();
   assert.deepEqual([await replica.refresh(), await replica.refresh()], [false, false]);
-  assert.deepEqual(secret.events, ["it lacks ca.crt, key; remove all its data to generate new credentials"]);
+  assert.deepEqual(secret.events, ["it lacks ca.crt, key; delete it to generate new credentials"]);
   assert.equal(secret.version, 1);
 });
 
-Deno.test("a deleted Secret is reported, and the previous credentials stay in use", async () => {
+Deno.test("an unreadable Secret is reported, and the previous credentials stay in use", async () => {
   const secret = new FakeSecret();
   const replica = secret.startReplica();
   await replica.refresh();
-  secret.error = { code: 404, body: { message: "not found" } };
+  secret.error = { code: 403, body: { message: "forbidden" } };
   secret.nowMs += 10_000;
   assert.ok(await replica.refresh());
-  assert.deepEqual([secret.events.at(-1), replica.current?.key], ["not found", secret.data.key]);
+  assert.deepEqual([secret.events.at(-1), replica.current?.key], ["forbidden", secret.data.key]);
 });
 
 Deno.test("the CA file is trusted if it exists, and otherwise a chain that includes its issuer", async () => {

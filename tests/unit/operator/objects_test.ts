@@ -11,9 +11,9 @@ import {
   findBootstrapSource,
   formatSelector,
   isControlledBy,
-  listTemplateDifferences,
   toFleetPod,
 } from "../../../lib/operator/objects.ts";
+import { findNewRevisionLabel, listTemplateDifferences, REVISION_LABEL } from "../../../lib/operator/revisions.ts";
 
 const args = ["run", "--envoy-config", "/etc/envoy/envoy.yaml", "--gate-approved", "/x"];
 const makeSlotContainer = (name: string, image = "envoy:1") => ({
@@ -54,9 +54,7 @@ Deno.test("rollout state written to a pod's annotations can be read back by the 
     {},
   );
   const { metadata } = patch as { metadata: { annotations: Record<string, string> } };
-  const { changeMarkers, approvals: approved } = toFleetPod({ metadata: { name: "p", ...metadata }, spec }, {
-    spec,
-  }, {});
+  const { changeMarkers, approvals: approved } = toFleetPod({ metadata: { name: "p", ...metadata }, spec }, [], {});
   const { aspect, ...move } = mark;
   assert.deepEqual([changeMarkers, approved], [{ [aspect]: move }, ["ab", "cd"]]);
 });
@@ -70,7 +68,7 @@ Deno.test("a container that is about to be restarted with a new image does not c
     metadata: { annotations: Record<string, string> };
   };
   const getSlotState = (id: string) =>
-    toFleetPod({ metadata: { name: "p", ...metadata }, spec, status: makePodStatus(id) }, { spec }, { b: standby })
+    toFleetPod({ metadata: { name: "p", ...metadata }, spec, status: makePodStatus(id) }, [], { b: standby })
       .slotStatuses.b
       ?.kind;
   assert.deepEqual([getSlotState("old"), getSlotState("new")], ["silent", "standby_began"]);
@@ -98,23 +96,54 @@ Deno.test("an image pulled for an earlier rollout is pulled again, because the n
       buildImagePrePullContainer("envoy:2", pod, undefined).name === container.name,
       sinceMs === mark.sinceMs,
     );
-    return toFleetPod(pod, { spec }, {}).pulls;
+    return toFleetPod(pod, [], {}).pulls;
   };
   assert.deepEqual(getPullStates(mark.sinceMs), { "envoy:2": { kind: "done" } });
   assert.deepEqual(getPullStates(mark.sinceMs + 60_000), {});
 });
 
-Deno.test("comparing a pod with its template ignores slot images and injected containers and mounts", () => {
-  const added = { name: "kube-api-access", mountPath: "/var/run/secrets" };
-  const pod = structuredClone(spec);
-  pod.containers[0]!.volumeMounts!.push(added);
-  pod.containers[1]!.image = "envoy:2";
-  pod.containers.push({ name: "istio-proxy", image: "x" });
-  assert.deepEqual(listTemplateDifferences(spec, pod), []);
-  const wanted = structuredClone(spec);
-  wanted.containers[0]!.args = [...args, "--base-id", "3"];
-  wanted.containers[2]!.image = "epochd:2";
-  assert.deepEqual(listTemplateDifferences(wanted, pod), ["containers[envoy-a].args", "containers[ready].image"]);
+function editSpec(edit: (copy: V1PodSpec) => void, images = ["envoy:1", "envoy:1"]): V1PodSpec {
+  const copy = structuredClone(spec);
+  images.forEach((image, at) => copy.containers[at]!.image = image);
+  edit(copy);
+  return copy;
+}
+
+/** Returns a pod of revision `old`, with an injected container and these images in its slots. */
+const makeOldPod = (...images: string[]) => ({
+  metadata: { labels: { [REVISION_LABEL]: "old" } },
+  spec: editSpec(({ containers }) => containers.push({ name: "istio-proxy", image: "x" }), images),
+});
+
+/** Returns the revisions after an edit that also sets the image envoy:2. */
+const listRevisionsAfter = (edit: (copy: V1PodSpec) => void = () => {}) => [
+  { hash: "new", template: { spec: editSpec(edit, ["envoy:2", "envoy:2"]) } },
+  { hash: "old", template: { spec } },
+];
+
+Deno.test("a pod differs from its template in every changed field, except the images of its slots", () => {
+  assert.deepEqual(listTemplateDifferences(makeOldPod(), listRevisionsAfter()), []);
+  const revisions = listRevisionsAfter((copy) => {
+    copy.containers[0]!.args = args.slice(0, -2);
+    copy.containers[2]!.image = "epochd:2";
+    copy.volumes![0]!.configMap!.name = "other";
+    copy.dnsConfig = { searches: ["example"] };
+  });
+  assert.deepEqual(listTemplateDifferences(makeOldPod(), revisions), [
+    "spec.containers[envoy-a].args",
+    "spec.containers[ready].image",
+    "spec.volumes[boot].configMap.name",
+    "spec.dnsConfig",
+  ]);
+});
+
+Deno.test("a pod gets the label of a revision only if it matches that in every field", () => {
+  const updated = makeOldPod("envoy:2", "envoy:2");
+  assert.equal(findNewRevisionLabel(updated, listRevisionsAfter()), "new");
+  assert.equal(findNewRevisionLabel(makeOldPod(), listRevisionsAfter()), undefined);
+  assert.equal(findNewRevisionLabel(makeOldPod("envoy:1", "envoy:2"), listRevisionsAfter()), undefined);
+  assert.equal(findNewRevisionLabel(updated, listRevisionsAfter((copy) => copy.priorityClassName = "a")), undefined);
+  assert.equal(findNewRevisionLabel(updated, listRevisionsAfter().slice(0, 1)), undefined);
 });
 
 Deno.test("a formatted label selector includes matchExpressions", () => {
