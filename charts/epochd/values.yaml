@@ -1,12 +1,39 @@
 # Default values of the epochd chart. See docs/guides/kubernetes.md and docs/reference/chart.md.
 # values.schema.json, which tools/generate.ts generates, rejects unknown keys.
 
+# For use as a subchart, with `condition: epochd.enabled`. The chart accepts `global`, but reads nothing from it.
+enabled: true
+
 nameOverride: ""
 fullnameOverride: ""
 
 # DaemonSet runs a pod on every node. Deployment runs `replicas` pods and replaces them when the image changes.
 kind: DaemonSet
+# With null or autoscaling.enabled, the chart does not set the count, so an upgrade keeps it.
 replicas: 2
+
+autoscaling:
+  # Creates a HorizontalPodAutoscaler. Requires kind Deployment.
+  enabled: false
+  minReplicas: 2
+  maxReplicas: 10
+  # A percentage of resources.requests.cpu, or null to scale only by `metrics`.
+  targetCPUUtilizationPercentage: 80
+  # More metrics, as in autoscaling/v2. Avoid memory, which doubles during every hot restart.
+  metrics: []
+  behavior: {}
+
+# The other fields of a Service's spec are accepted too, such as loadBalancerSourceRanges and internalTrafficPolicy.
+service:
+  enabled: true
+  type: ClusterIP
+  # Each targetPort must be the port of a listener in your bootstrap.
+  ports:
+    - { name: http, port: 80, targetPort: 10000 }
+  # For NodePort and LoadBalancer. Local preserves the client's address.
+  externalTrafficPolicy: ""
+  annotations: {}
+  labels: {}
 
 hotRestart:
   # Set to false to run Envoy without epochd and without hot restarts.
@@ -23,8 +50,8 @@ hotRestart:
   # be combined with crossPod. null means true for a DaemonSet with operator.enabled and without hostNetwork.
   slots: null
   # Host directories shared by the pods on a node. They default to /run/epochd/NAMESPACE-NAME and
-  # /dev/shm/epochd/NAMESPACE-NAME. shmHostPath must be on a tmpfs. Use /dev/shm itself to hand over to or from another
-  # supervisor.
+  # /dev/shm/epochd/NAMESPACE-NAME, followed by .UID for a user other than 65532. If you set them, change them with the
+  # user. shmHostPath must be on a tmpfs. Use /dev/shm itself to hand over to or from another supervisor.
   stateHostPath: ""
   shmHostPath: ""
 
@@ -42,6 +69,9 @@ settings:
   # drain on every node.
   # parent_shutdown_time: 54s
   max_draining_epochs: 3
+  # How long a terminating pod still accepts connections, while Services and load balancers remove it. The default is 5s
+  # with service.enabled and without hostNetwork, if that fits into terminationGracePeriodSeconds. Otherwise it is 0s.
+  # pre_drain_delay: 5s
   # Hot restart when a file that the bootstrap names changes, such as a certificate from a Secret.
   watch_files: true
   # How long each change is on probation. The operator waits this long on every node before it moves on.
@@ -49,7 +79,7 @@ settings:
   # What rolls a change back during its probation: never, crash, or errors, which includes crash.
   # rollback_on: never
 
-# Raise this to let long streams survive a hot restart. A pod still stops within drain_time.
+# Raise this to let long streams survive a hot restart. A pod still stops within pre_drain_delay + drain_time.
 terminationGracePeriodSeconds: 60
 
 envoy:
@@ -111,6 +141,9 @@ epochd:
 imagePullSecrets: []
 
 hostNetwork: false
+# Defaults to ClusterFirstWithHostNet with hostNetwork.
+dnsPolicy: ""
+dnsConfig: {}
 # Container ports (containerPort, hostPort, name, protocol). Must be empty with hostNetwork, where the scheduler treats
 # them as host ports and a surge pod would stay Pending.
 ports: []
@@ -131,7 +164,7 @@ shareProcessNamespace: true
 
 # This is the user of Envoy's distroless image. It cannot bind ports below 1024 unless you add
 #   sysctls: [{name: net.ipv4.ip_unprivileged_port_start, value: "0"}]
-# With hostNetwork, set that sysctl on the node instead, or listen above 1023 and redirect.
+# For hostNetwork, see "Listen on port 80" in docs/guides/kubernetes.md.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -139,6 +172,14 @@ podSecurityContext:
   fsGroup: 65532
   seccompProfile:
     type: RuntimeDefault
+# For the chart's containers in Envoy's pods and in the hooks, except host-dirs.
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+# Lifecycle hooks of Envoy's container. epochd drains on SIGTERM, and settings.pre_drain_delay replaces a preStop sleep.
+lifecycle: {}
 
 # Allow memory for at least two Envoys plus 70 MB for epochd, and for one more Envoy for each further epoch that is to
 # drain at the same time (settings.max_draining_epochs). There is no default limit, because one that is too low kills
@@ -157,13 +198,16 @@ rollout:
   onConfigChange: hotRestart
 
 validation:
-  # Runs `epochd validate` in the target Envoy image as a pre-install and pre-upgrade hook, so that an invalid bootstrap
-  # fails `helm upgrade` before anything is applied. The hook's pod has Envoy's arguments, environment and mounts, so the
-  # Secrets and ConfigMaps that those name must already exist.
-  enabled: false
+  # Runs `epochd validate` in the target Envoy image as a hook, so that an invalid bootstrap fails `helm upgrade` before
+  # anything is applied. null validates upgrades, true also the first install, and false nothing. The hook's pod has
+  # Envoy's arguments, environment and mounts, so the Secrets and ConfigMaps that those name must already exist.
+  enabled: null
+  # The hook fails after this time, which includes scheduling its pod and pulling the images.
+  timeout: 90s
   # Names of the extraInitContainers to run first, because they write files that the bootstrap refers to.
   initContainers: []
-  podAnnotations: {}
+  # A service mesh's sidecar would never exit, and so fail the hook.
+  podAnnotations: { sidecar.istio.io/inject: "false", linkerd.io/inject: disabled }
   resources: {}
 
 helmTest:
@@ -181,10 +225,12 @@ serviceAccount:
   annotations: {}
 
 podDisruptionBudget:
-  # `kubectl drain` ignores DaemonSet pods, so this only limits other kinds of eviction.
+  # `kubectl drain` ignores DaemonSet pods, so for those this only limits other kinds of eviction.
   enabled: false
-  # A number of pods. Kubernetes supports neither percentages nor maxUnavailable for a DaemonSet.
-  minAvailable: 1
+  # Set one of these, as a number or a percentage. The default is minAvailable 1. For a DaemonSet, Kubernetes supports
+  # only a number in minAvailable.
+  minAvailable: null
+  maxUnavailable: null
 
 networkPolicy:
   # Cannot be combined with hostNetwork, where network policies do not apply.
@@ -219,6 +265,11 @@ metrics:
     # Labels that match your Prometheus' podMonitorSelector, for example {release: prometheus}.
     labels: {}
     interval: 30s
+    envoy:
+      # Also scrapes Envoy's own metrics, through epochd, as the job NAMESPACE/NAME/envoy.
+      enabled: true
+      # Envoy has over 100 series for each cluster. Use these to drop the ones that you do not need.
+      metricRelabelings: []
     authorization:
       # A Secret in this namespace with the API key that `epochd key create` printed.
       secretName: ""
@@ -230,7 +281,8 @@ metrics:
   prometheusRule:
     enabled: false
     labels: {}
-    # Label matchers that select this release's metrics. The default uses the namespace and pod labels of a PodMonitor.
+    # Label matchers that select this release's metrics. The default uses namespace, app_kubernetes_io_name and
+    # app_kubernetes_io_instance, which the PodMonitor adds.
     selector: ""
     # How long a pod may be not ready before the alert fires.
     notReadyFor: 2m
@@ -260,8 +312,8 @@ operator:
   # Rollout settings for the release's EnvoyFleet: canary (default 1), canaryNodes, wave (25%), deadline (15m) and
   # recreate (false). The CRD is in crds/; see docs/guides/gitops.md for how to upgrade or skip it.
   fleet: {}
-  # Restricts the operator's patches to this release's pods, epochd's annotations and slot images. Requires Kubernetes
-  # 1.30.
+  # Restricts the operator's patches to this release's pods, epochd's annotations, slot images and the revision label.
+  # Requires Kubernetes 1.30.
   admissionPolicy: true
   # Allows the operator to delete pods, which an EnvoyFleet with `recreate` requires.
   mayDeletePods: false
@@ -276,12 +328,18 @@ operator:
     key: { secretName: "", key: key }
   resources:
     requests: { cpu: 20m, memory: 128Mi }
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ""
 
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
 tolerations: []
 affinity: {}
+# A constraint without a labelSelector selects the pods of this release.
+topologySpreadConstraints: []
 priorityClassName: ""
 extraEnv: []
 # Secrets and ConfigMaps to mount as directories, for example {secret: edge-certs, path: /etc/certs}. Envoy reloads
@@ -295,3 +353,5 @@ extraVolumeMounts: []
 extraInitContainers: []
 # Containers that start together with Envoy's. Envoy does not wait for them.
 extraContainers: []
+# More manifests for the release, as objects or strings. They are rendered as templates.
+extraObjects: []

@@ -28,9 +28,9 @@ export async function runHelm(...args: string[]): Promise<HelmResult> {
   return { code, stdout: decoder.decode(stdout), stderr: decoder.decode(stderr) };
 }
 
-/** Renders the chart as release `edge` in namespace `gateways`, without the resources of `helm test`. */
+/** Renders the chart as release `edge` in namespace `gateways`, without hooks unless `args` has `--no-hooks=false`. */
 export async function renderChart(...args: string[]): Promise<HelmResult> {
-  return await runHelm("template", "edge", chartDir, "--namespace", "gateways", "--skip-tests", ...args);
+  return await runHelm("template", "edge", chartDir, "--namespace", "gateways", "--no-hooks", ...args);
 }
 
 /** Asserts that `actual` equals the content of a golden file. With UPDATE=1 it rewrites the file instead. */

@@ -85,7 +85,7 @@ function findUnknownMetrics(expr: string): readonly string[] {
       for (const end of ["_bucket", "_sum", "_count"]) series.set(name + end, labelNames);
     } else series.set(name, labelNames);
   }
-  const ofTarget = ["namespace", "pod"];
+  const ofTarget = ["namespace", "pod", "app_kubernetes_io_name", "app_kubernetes_io_instance"];
   const unknown: string[] = [];
   const named = [...expr.matchAll(/\b([a-z_]+)\{([^}]*)\}/g)];
   assert.ok(named.length > 0, `no metric in ${expr}`);
@@ -153,10 +153,12 @@ testUnlessSkipped(
   },
 );
 
-const own = 'namespace="gateways",pod="edge-epochd-x7k2p"';
+const formatPodLabels = (name: string, release: string) =>
+  `namespace="gateways",pod="${release}-${name}-x7k2p",app_kubernetes_io_name="${name}",app_kubernetes_io_instance="${release}"`;
+const own = formatPodLabels("epochd", "edge");
 const edge = `${own},service="edge"`;
-const canary = 'namespace="gateways",pod="edge-epochd-canary-x7k2p",service="edge"';
-const operator = 'namespace="gateways",pod="edge-epochd-operator-5d4f8b7c9d-x7k2p"';
+const canary = `${formatPodLabels("epochd", "edge-canary")},service="edge"`;
+const operator = formatPodLabels("epochd-operator", "edge");
 const nodes = (of: string) => `epochd_fleet_nodes{${operator},fleet="edge",${of}}`;
 const [old, updated] = ['digest="aa",version="1.39.3"', 'digest="bb",version="1.39.3"'];
 /** For each alert, a series (one sample per minute, in promtool's notation) that makes it fire after 20 minutes. */
@@ -208,29 +210,31 @@ testUnlessSkipped(
     await using directory = tempDir();
     const { groups } = await renderPrometheusRuleSpec("--set", "metrics.prometheusRule.driftFor=10m");
     const rules = directory.write("alerts.yaml", stringify({ groups: groups.map(withoutAnnotations) }));
-    const severity = new Map((await renderAlerts()).map(({ alert, labels }) => [alert, labels.severity!]));
+    const alerts = await renderAlerts();
+    const severity = new Map(alerts.map(({ alert, labels }) => [alert, labels.severity!]));
     const always = [`epochd_ready{${edge}}`, nodes(`${old},phase="current",probation="passed"`)];
-    const alertTests = (firing?: string, exp_labels?: Record<string, string>) =>
+    const alertTests = (firing?: string, exp_labels?: Record<string, string | undefined>) =>
       [...severity.keys()].map((alertname) => ({
         eval_time: "20m",
         alertname,
         exp_alerts: alertname === firing ? [{ exp_labels: { ...exp_labels, severity: severity.get(alertname)! } }] : [],
       }));
     const tests = fires.map(([alert, series, values]) => {
-      const { source: _source, result: _result, state: _state, ...labels } = parseLabels(series);
-      const { namespace, fleet } = labels;
+      const { namespace, fleet, pod, service, answer } = parseLabels(series);
+      const isAggregated = alerts.some((one) => one.alert === alert && one.expr.includes(" by ("));
+      const labels = isAggregated ? { namespace, pod, service, answer } : parseLabels(series);
       const others = always.filter((one) => one !== series).map((one) => ({ series: one, values: "1x30" }));
       return {
         interval: "1m",
         input_series: [...others, { series, values }],
-        alert_rule_test: alertTests(alert, fleet === undefined ? labels : { namespace: namespace!, fleet }),
+        alert_rule_test: alertTests(alert, fleet === undefined ? labels : { namespace, fleet }),
       };
     });
     const input_series = quiet.map(([series, values]) => ({ series, values }));
     const noPod = {
       interval: "1m",
       input_series: [{ series: `epochd_ready{${canary}}`, values: "1x30" }],
-      alert_rule_test: alertTests("EpochdMetricsMissing", { namespace: "gateways" }),
+      alert_rule_test: alertTests("EpochdMetricsMissing", { ...parseLabels(own), pod: undefined }),
     };
     const all = [...tests, { interval: "1m", input_series, alert_rule_test: alertTests() }, noPod];
     const path = directory.write("tests.yaml", stringify({ rule_files: [rules], tests: all }));
@@ -306,7 +310,8 @@ testUnlessSkipped("the operator is scraped on the port that it listens on", helm
   const { template: { metadata, spec } } = (await renderManifest("operator", "operator/deployment")).spec;
   assert.deepEqual(monitor.selector.matchLabels, metadata.labels);
   const [{ name, containerPort }] = spec.containers[0].ports;
-  assert.deepEqual(monitor.podMetricsEndpoints, [{ port: name, path: "/metrics", interval: "30s" }]);
+  const [{ port, path }] = monitor.podMetricsEndpoints;
+  assert.deepEqual([port, path], [name, "/metrics"]);
   // 9903 is the default port of the operator's --listen flag.
   assert.equal(containerPort, 9903);
 });

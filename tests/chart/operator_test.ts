@@ -54,10 +54,9 @@ chartTest("the operator has access to a Secret only if it generates credentials"
     assert.deepEqual(
       rules.filter(({ resources }: { resources: string[] }) => resources.includes("secrets")),
       isGenerated
-        ? [{ apiGroups: [""], resources: ["secrets"], resourceNames: [SECRET], verbs: ["get", "patch"] }]
+        ? [{ apiGroups: [""], resources: ["secrets"], resourceNames: [SECRET], verbs: ["get", "create", "patch"] }]
         : [],
     );
-    assert.equal(findManifest(text, "Secret", SECRET) !== undefined, isGenerated, set);
   }
 });
 

@@ -268,12 +268,38 @@ const cases: readonly Case[] = [
   { name: "metrics port 0", set: [...metrics, "metrics.port=0"], message: "at '/metrics/port'" },
   { name: "a duration without a unit", set: ["settings.drain_time=10"], message: "at '/settings/drain_time'" },
   { name: "a negative base ID", set: ["settings.base_id=-1"], message: "at '/settings/base_id'" },
-  { name: "running as root", set: ["podSecurityContext.runAsUser=0"], message: "at '/podSecurityContext/runAsUser'" },
+  ...["podSecurityContext", "securityContext"].map((context) => ({
+    name: `root with runAsNonRoot in ${context}`,
+    set: [`${context}.runAsUser=0`],
+    message: "runAsUser 0 requires runAsNonRoot=false",
+  })),
+  ...["minAvailable=50%", "maxUnavailable=1"].map((limit) => ({
+    name: `a DaemonSet's disruption budget with ${limit}`,
+    set: ["podDisruptionBudget.enabled=true", `podDisruptionBudget.${limit}`],
+    message: "podDisruptionBudget of a DaemonSet takes only a number in minAvailable",
+  })),
   {
-    name: "a disruption budget given as a percentage",
-    set: ["podDisruptionBudget.minAvailable=50%"],
-    message: "at '/podDisruptionBudget/minAvailable'",
+    name: "a disruption budget with both limits",
+    set: ["enabled=true", "minAvailable=1", "maxUnavailable=0"].map((value) => `podDisruptionBudget.${value}`),
+    message: "either minAvailable or maxUnavailable",
   },
+  { name: "autoscaling of a DaemonSet", set: ["autoscaling.enabled=true"], message: "requires kind Deployment" },
+  {
+    name: "autoscaling with a minimum above its maximum",
+    set: ["kind=Deployment", "autoscaling.enabled=true", "autoscaling.minReplicas=11"],
+    message: "autoscaling.minReplicas 11: must not exceed autoscaling.maxReplicas (10)",
+  },
+  {
+    name: "an external traffic policy for a ClusterIP Service",
+    set: ["service.externalTrafficPolicy=Local"],
+    message: "service.externalTrafficPolicy Local: requires service.type NodePort or LoadBalancer",
+  },
+  {
+    name: "a target port that no container declares",
+    set: ["service.ports[0].port=80", "service.ports[0].targetPort=http"],
+    message: 'service.ports[0].targetPort "http": must be a number, or a name in `ports`',
+  },
+  { name: "enabled=false without a parent's condition", set: ["enabled=false"], message: "condition: epochd.enabled" },
   { name: "a malformed image digest", set: ["envoy.image.digest=latest"], message: "at '/envoy/image/digest'" },
 ];
 

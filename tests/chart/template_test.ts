@@ -104,6 +104,22 @@ Deno.test({
   },
 });
 
+Deno.test(`a parent chart can configure and disable the chart${suffix}`, { ignore }, async () => {
+  await using directory = tempDir();
+  const dependencies = [{ name: "epochd", version: "*", alias: "proxy", condition: "proxy.enabled" }];
+  directory.write("Chart.yaml", JSON.stringify({ apiVersion: "v2", name: "parent", version: "1.0.0", dependencies }));
+  const proxy = { enabled: true, kind: "Deployment", replicas: null, operator: { enabled: true } };
+  directory.write("values.yaml", JSON.stringify({ global: { team: "edge" }, proxy }));
+  await Deno.mkdir(directory.at("charts"));
+  await packageHelmChart(directory.at("charts/epochd.tgz"));
+  const { code, stdout, stderr } = await runHelm("template", "edge", directory.path);
+  assert.equal(code, 0, stderr);
+  const { metadata, spec } = findWorkload(parseYamlDocuments(stdout));
+  assert.deepEqual([metadata.name, spec.replicas], ["edge-proxy", undefined]);
+  const disabled = await runHelm("template", "edge", directory.path, "--set=proxy.enabled=false");
+  assert.deepEqual([disabled.code, disabled.stdout.trim()], [0, ""]);
+});
+
 Deno.test("the chart and the image tags have epochd's version", async () => {
   const { version } = JSON.parse(await Deno.readTextFile(join(projectDir, "deno.json")));
   const chart = parseYamlDocuments(await Deno.readTextFile(join(chartDir, "Chart.yaml")))[0];
@@ -299,11 +315,10 @@ for (
       assert.equal(code, 0, stderr);
       const daemonSet = parseYamlDocuments(stdout).find(({ kind }) => kind === "DaemonSet");
       assert.deepEqual(listRestrictedPodSecurityViolations(daemonSet.spec.template.spec), beyond);
-      const withHooks = ["--set", "validation.enabled=true", "--skip-tests=false"];
-      const rendered = await renderChart("--values", join(here, `values/${name}.yaml`), ...withHooks);
-      const hooks = parseYamlDocuments(rendered.stdout).filter(({ kind }) => kind === "Pod");
+      const rendered = await renderChart("--values", join(here, `values/${name}.yaml`), "--no-hooks=false");
+      const hooks = parseYamlDocuments(rendered.stdout).filter(({ kind }) => kind === "Pod" || kind === "Job");
       assert.deepEqual(
-        hooks.map(({ spec }) => listRestrictedPodSecurityViolations(spec)),
+        hooks.map(({ spec }) => listRestrictedPodSecurityViolations(spec.template?.spec ?? spec)),
         name === "off" ? [[]] : [[], []],
       );
     },

@@ -14,8 +14,11 @@ type Schema = Readonly<Record<string, unknown>>;
 const text: Schema = { type: "string" };
 const nonEmptyText: Schema = { type: "string", minLength: 1 };
 const flag: Schema = { type: "boolean" };
-/** A flag whose default, null, is derived in the chart's _derived.tpl. */
-const derivedFlag: Schema = { type: ["boolean", "null"] };
+const orNull = (schema: Schema): Schema => ({ ...schema, type: [schema.type, "null"].flat() });
+/** A flag whose default, null, depends on other values or on the operation. */
+const derivedFlag = orNull(flag);
+const duration: Schema = { type: "string", pattern: durationPattern.source };
+const port: Schema = { type: "integer", minimum: 1, maximum: 65535 };
 const anything: Schema = {};
 const list = (items: Schema): Schema => ({ type: "array", items });
 const map: Schema = { type: "object" };
@@ -25,10 +28,10 @@ const countOrPercent: Schema = {
   anyOf: [{ type: "integer", minimum: 1 }, { type: "string", pattern: "^[1-9][0-9]?%$|^100%$" }],
 };
 
-/** By default all properties are required except derived flags, because Helm removes a key that the user sets to null. */
+/** By default all properties are required except nullable ones, because Helm removes a key that the user sets to null. */
 function strictObject(
   properties: Record<string, Schema>,
-  required = Object.keys(properties).filter((key) => properties[key] !== derivedFlag),
+  required = Object.keys(properties).filter((key) => ![properties[key]!.type].flat().includes("null")),
 ): Schema {
   return { type: "object", additionalProperties: false, required, properties };
 }
@@ -47,13 +50,27 @@ const container: Schema = {
   properties: { name: { type: "string", pattern: "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$" }, image: nonEmptyText },
 };
 const hostPath: Schema = { type: "string", pattern: "^(/.+)?$" };
+const disruptionLimit = (minimum: number) =>
+  orNull({ type: ["integer", "string"], minimum, pattern: "^([1-9]?[0-9]|100)%$" });
+const scheduling = { nodeSelector: stringMap, tolerations: list(map), affinity: map, priorityClassName: text };
+const securityContext: Schema = { type: "object", properties: { runAsUser: atLeast(0), runAsGroup: atLeast(0) } };
 
 export function generateValuesSchema(): string {
   const values = strictObject({
+    enabled: flag,
     nameOverride: text,
     fullnameOverride: text,
     kind: { enum: ["DaemonSet", "Deployment"] },
-    replicas: atLeast(1),
+    replicas: orNull(atLeast(0)),
+    autoscaling: strictObject({
+      enabled: flag,
+      minReplicas: atLeast(1),
+      maxReplicas: atLeast(1),
+      targetCPUUtilizationPercentage: orNull(atLeast(1)),
+      metrics: list(map),
+      behavior: map,
+    }),
+    service: buildServiceSchema(),
     hotRestart: strictObject({
       enabled: flag,
       slots: derivedFlag,
@@ -76,6 +93,8 @@ export function generateValuesSchema(): string {
     epochd: strictObject({ image, initResources: map, volumeSizeLimit: nonEmptyText }),
     imagePullSecrets: list(map),
     hostNetwork: flag,
+    dnsPolicy: { enum: ["", "ClusterFirst", "ClusterFirstWithHostNet", "Default", "None"] },
+    dnsConfig: map,
     ports: list(map),
     readinessProbe: strictObject({
       periodSeconds: atLeast(1),
@@ -85,11 +104,9 @@ export function generateValuesSchema(): string {
     }),
     plainReadinessProbe: map,
     shareProcessNamespace: flag,
-    podSecurityContext: {
-      type: "object",
-      required: ["runAsUser", "runAsGroup"],
-      properties: { runAsUser: atLeast(1), runAsGroup: atLeast(0) },
-    },
+    podSecurityContext: { ...securityContext, required: ["runAsUser", "runAsGroup"] },
+    securityContext,
+    lifecycle: map,
     resources: map,
     rollout: strictObject({
       maxUnavailable: countOrPercent,
@@ -97,15 +114,25 @@ export function generateValuesSchema(): string {
       minReadySeconds: atLeast(0),
       onConfigChange: { enum: ["hotRestart", "roll"] },
     }),
-    validation: strictObject({ enabled: flag, initContainers: list(text), podAnnotations: stringMap, resources: map }),
+    validation: strictObject({
+      enabled: derivedFlag,
+      timeout: duration,
+      initContainers: list(text),
+      podAnnotations: stringMap,
+      resources: map,
+    }),
     helmTest: strictObject({
       enabled: flag,
-      timeout: { type: "string", pattern: durationPattern.source },
+      timeout: duration,
       podAnnotations: stringMap,
       resources: map,
     }),
     serviceAccount: strictObject({ create: flag, name: text, annotations: stringMap }),
-    podDisruptionBudget: strictObject({ enabled: flag, minAvailable: atLeast(1) }),
+    podDisruptionBudget: strictObject({
+      enabled: flag,
+      minAvailable: disruptionLimit(1),
+      maxUnavailable: disruptionLimit(0),
+    }),
     networkPolicy: strictObject({ enabled: flag, ingress: list(map), egress: list(map) }),
     metrics: buildMetricsSchema(),
     operator: strictObject({
@@ -116,7 +143,7 @@ export function generateValuesSchema(): string {
         canary: countOrPercent,
         canaryNodes: list(nonEmptyText),
         wave: countOrPercent,
-        deadline: { type: "string", pattern: durationPattern.source },
+        deadline: duration,
         recreate: flag,
       }, []),
       admissionPolicy: flag,
@@ -127,13 +154,12 @@ export function generateValuesSchema(): string {
         key: strictObject({ secretName: text, key: nonEmptyText }),
       }),
       resources: map,
+      ...scheduling,
     }),
     podAnnotations: stringMap,
     podLabels: stringMap,
-    nodeSelector: stringMap,
-    tolerations: list(map),
-    affinity: map,
-    priorityClassName: text,
+    ...scheduling,
+    topologySpreadConstraints: list(map),
     extraEnv: list(map),
     mounts: list({
       anyOf: [
@@ -145,11 +171,48 @@ export function generateValuesSchema(): string {
     extraVolumeMounts: list(map),
     extraInitContainers: list(container),
     extraContainers: list(container),
+    extraObjects: list({ type: ["object", "string"] }),
     // Helm passes a parent chart's global values to every subchart.
     global: anything,
-  }, []);
+  }, ["securityContext", "service", "autoscaling"]);
   const comment = "Generated by tools/generate.ts from lib/config; edit that.";
   return JSON.stringify({ $schema: "http://json-schema.org/draft-07/schema#", $comment: comment, ...values });
+}
+
+function buildServiceSchema(): Schema {
+  const trafficPolicy: Schema = { enum: ["", "Cluster", "Local"] };
+  const servicePort = strictObject({
+    name: text,
+    port,
+    targetPort: { ...port, type: ["integer", "string"] },
+    nodePort: port,
+    protocol: { enum: ["TCP", "UDP", "SCTP"] },
+    appProtocol: text,
+  }, ["port"]);
+  return strictObject({
+    enabled: flag,
+    labels: stringMap,
+    annotations: stringMap,
+    // The rest is copied into the Service's spec.
+    type: { enum: ["ClusterIP", "NodePort", "LoadBalancer"] },
+    ports: { ...list(servicePort), minItems: 1 },
+    allocateLoadBalancerNodePorts: flag,
+    clusterIP: text,
+    clusterIPs: list(text),
+    externalIPs: list(text),
+    externalTrafficPolicy: trafficPolicy,
+    healthCheckNodePort: port,
+    internalTrafficPolicy: trafficPolicy,
+    ipFamilies: list(text),
+    ipFamilyPolicy: text,
+    loadBalancerClass: text,
+    loadBalancerIP: text,
+    loadBalancerSourceRanges: list(text),
+    publishNotReadyAddresses: flag,
+    sessionAffinity: text,
+    sessionAffinityConfig: map,
+    trafficDistribution: text,
+  }, ["enabled", "labels", "type", "ports"]);
 }
 
 function buildMetricsSchema(): Schema {
@@ -162,13 +225,14 @@ function buildMetricsSchema(): Schema {
     enabled: derivedFlag,
     scheme: { enum: ["http", "https"] },
     address: nonEmptyText,
-    port: { type: "integer", minimum: 1, maximum: 65535 },
+    port,
     tls: strictObject({ secretName: text, certKey: nonEmptyText, keyKey: nonEmptyText }),
     keys: strictObject({ secretName: text, key: nonEmptyText }),
     podMonitor: strictObject({
       enabled: flag,
       labels: stringMap,
       interval: prometheusDuration,
+      envoy: strictObject({ enabled: flag, metricRelabelings: list(map) }),
       authorization: strictObject({ secretName: text, key: nonEmptyText }),
       // The Prometheus Operator's SafeTLSConfig, which has no file paths.
       tlsConfig: strictObject({

@@ -2,6 +2,9 @@
 {{- define "epochd.checks" -}}
 {{- $hot := .Values.hotRestart -}}
 {{- $marginMs := 5000 -}}
+{{- if eq (toString .Values.enabled) "false" -}}
+{{- fail (printf "enabled=false has an effect only in a subchart: add `condition: %s.enabled` to the dependency in the parent's Chart.yaml" .Chart.Name) -}}
+{{- end -}}
 {{- if and $hot.surge (not $hot.crossPod) -}}
 {{- fail "hotRestart.surge requires hotRestart.crossPod: without it, the new pod on a node cannot take over from the old one" -}}
 {{- end -}}
@@ -59,8 +62,9 @@
 {{- fail "metrics.keys.secretName is required with operator.api.key.secretName: a Secret with a keys file that lists that key. Unset both to have them generated" -}}
 {{- end -}}
 {{- end -}}
-{{- if not .Values.podSecurityContext.runAsUser -}}
-{{- fail "podSecurityContext.runAsUser must be greater than 0: Envoy must not run as root" -}}
+{{- $user := include "epochd.user" . | fromYaml -}}
+{{- if and $user.runAsNonRoot (not $user.runAsUser) -}}
+{{- fail "runAsUser 0 requires runAsNonRoot=false, in securityContext or podSecurityContext: kubelet would not start the containers" -}}
 {{- end -}}
 {{- if eq .Values.rollout.onConfigChange "roll" -}}
 {{- if .Values.envoy.existingConfigMap -}}
@@ -92,10 +96,53 @@
 {{- fail (printf "settings.pre_drain_delay %s: must be less than terminationGracePeriodSeconds (%d) minus settings.drain_time (%s) minus 5 s" $delay $grace $drain) -}}
 {{- end -}}
 {{- end -}}
+{{- include "epochd.checkService" . -}}
+{{- include "epochd.checkScaling" . -}}
 {{- include "epochd.checkContainers" . -}}
 {{- include "epochd.checkMetrics" . -}}
 {{- if $hot.surge -}}
 {{- include "epochd.checkTransition" . -}}
+{{- end -}}
+{{- end }}
+
+{{- define "epochd.checkService" -}}
+{{- $service := .Values.service -}}
+{{- if $service.enabled -}}
+{{- if and $service.externalTrafficPolicy (eq $service.type "ClusterIP") (not $service.externalIPs) -}}
+{{- fail (printf "service.externalTrafficPolicy %s: requires service.type NodePort or LoadBalancer" $service.externalTrafficPolicy) -}}
+{{- end -}}
+{{- $names := list -}}
+{{- range concat (list .Values) .Values.extraContainers .Values.extraInitContainers -}}
+{{- range .ports -}}{{- $names = append $names .name -}}{{- end -}}
+{{- end -}}
+{{- range $at, $port := $service.ports -}}
+{{- if and (kindIs "string" .targetPort) (not (has .targetPort $names)) -}}
+{{- fail (printf "service.ports[%d].targetPort %q: must be a number, or a name in `ports`; the Service would have no endpoints" $at .targetPort) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end }}
+
+{{- define "epochd.checkScaling" -}}
+{{- $isDaemonSet := eq .Values.kind "DaemonSet" -}}
+{{- with .Values.autoscaling -}}
+{{- if not .enabled -}}
+{{- else if $isDaemonSet -}}
+{{- fail "autoscaling.enabled requires kind Deployment" -}}
+{{- else if gt (int .minReplicas) (int .maxReplicas) -}}
+{{- fail (printf "autoscaling.minReplicas %d: must not exceed autoscaling.maxReplicas (%d)" (int .minReplicas) (int .maxReplicas)) -}}
+{{- else if not (or .targetCPUUtilizationPercentage .metrics) -}}
+{{- fail "autoscaling.enabled requires autoscaling.targetCPUUtilizationPercentage or autoscaling.metrics" -}}
+{{- end -}}
+{{- end -}}
+{{- with .Values.podDisruptionBudget -}}
+{{- $hasMax := not (kindIs "invalid" .maxUnavailable) -}}
+{{- if not .enabled -}}
+{{- else if and $hasMax .minAvailable -}}
+{{- fail "podDisruptionBudget takes either minAvailable or maxUnavailable, not both" -}}
+{{- else if and $isDaemonSet (or $hasMax (kindIs "string" .minAvailable)) -}}
+{{- fail "podDisruptionBudget of a DaemonSet takes only a number in minAvailable: Kubernetes supports percentages and maxUnavailable only for kind Deployment" -}}
+{{- end -}}
 {{- end -}}
 {{- end }}
 

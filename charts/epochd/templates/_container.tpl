@@ -17,7 +17,7 @@
     requests: {cpu: 1m, memory: 4Mi}
     limits: {memory: 16Mi}
   securityContext:
-    {{- include "epochd.containerSecurityContext" . | nindent 4 }}
+    {{- toYaml .Values.securityContext | nindent 4 }}
   volumeMounts:
     - name: programs
       mountPath: /opt/epochd
@@ -112,12 +112,16 @@ envoy{{ with . }}-{{ . }}{{ end }}
     {{- toYaml . | nindent 4 }}
   {{- end }}
   {{- end }}
+  {{- with $values.lifecycle }}
+  lifecycle:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   {{- with $values.resources }}
   resources:
     {{- toYaml . | nindent 4 }}
   {{- end }}
   securityContext:
-    {{- include "epochd.containerSecurityContext" . | nindent 4 }}
+    {{- toYaml $values.securityContext | nindent 4 }}
   volumeMounts:
     # Mount the whole directory. A subPath mount would not receive ConfigMap updates.
     - name: bootstrap

@@ -33,12 +33,18 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- printf "%s-settings" (include "epochd.fullname" .) -}}
 {{- end }}
 
+{{- /* Renders the name of the host directories. Each user has its own, because it could not open another's files. */ -}}
+{{- define "epochd.hostDirName" -}}
+{{- $uid := int (include "epochd.user" . | fromYaml).runAsUser -}}
+{{ .Release.Namespace }}-{{ include "epochd.fullname" . }}{{ if ne $uid 65532 }}.{{ $uid }}{{ end }}
+{{- end }}
+
 {{- define "epochd.stateHostPath" -}}
-{{- .Values.hotRestart.stateHostPath | default (printf "/run/epochd/%s-%s" .Release.Namespace (include "epochd.fullname" .)) -}}
+{{- .Values.hotRestart.stateHostPath | default (printf "/run/epochd/%s" (include "epochd.hostDirName" .)) -}}
 {{- end }}
 
 {{- define "epochd.shmHostPath" -}}
-{{- .Values.hotRestart.shmHostPath | default (printf "/dev/shm/epochd/%s-%s" .Release.Namespace (include "epochd.fullname" .)) -}}
+{{- .Values.hotRestart.shmHostPath | default (printf "/dev/shm/epochd/%s" (include "epochd.hostDirName" .)) -}}
 {{- end }}
 
 {{- /* Renders an image reference, by digest if one is set. Takes {image, tag}. */ -}}
@@ -56,7 +62,8 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 
 {{- /* Renders the values that must be equal in two pods for one to hand over to the other. */ -}}
 {{- define "epochd.identity" -}}
-{{- $user := printf "%d:%d" (int .Values.podSecurityContext.runAsUser) (int .Values.podSecurityContext.runAsGroup) -}}
+{{- $ids := include "epochd.user" . | fromYaml -}}
+{{- $user := printf "%d:%d" (int $ids.runAsUser) (int $ids.runAsGroup) -}}
 {{- printf "base-id=%d user=%s state=%s shm=%s" (int .Values.settings.base_id) $user (include "epochd.stateHostPath" .) (include "epochd.shmHostPath" .) -}}
 {{- end }}
 
@@ -70,19 +77,24 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- int64 $ms -}}
 {{- end }}
 
-{{- /* The container security settings that values cannot override. */ -}}
-{{- define "epochd.containerSecurityContext" -}}
-allowPrivilegeEscalation: false
-readOnlyRootFilesystem: true
-capabilities:
-  drop: [ALL]
+{{- /* Renders the runAsUser, runAsGroup and runAsNonRoot that apply to Envoy's container. */ -}}
+{{- define "epochd.user" -}}
+{{- range $field := list "runAsUser" "runAsGroup" "runAsNonRoot" }}
+{{ $field }}: {{ dig $field (get $.Values.podSecurityContext $field) $.Values.securityContext | toJson }}
+{{- end }}
 {{- end }}
 
-{{- /*
- * Renders the label matchers for this release's metrics. A DaemonSet pod's name is a prefix of at most 58 characters
- * plus 5 random ones.
- */ -}}
+{{- /* Renders the relabelings that copy a pod's selector labels to its metrics, where the alerts select by them. */ -}}
+{{- define "epochd.selectorRelabelings" -}}
+- {action: replace, sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_name], targetLabel: app_kubernetes_io_name}
+- {action: replace, sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_instance], targetLabel: app_kubernetes_io_instance}
+{{- end }}
+
+{{- /* Renders the label matchers for the metrics of some pods. Takes {root, pods}: the template of their selector. */ -}}
 {{- define "epochd.seriesSelector" -}}
-{{- $own := printf "namespace=\"%s\",pod=~\"%s[a-z0-9]{5}\"" .Release.Namespace (printf "%s-" (include "epochd.fullname" .) | trunc 58) -}}
-{{- .Values.metrics.prometheusRule.selector | default $own -}}
+{{- $own := printf "namespace=%q" .root.Release.Namespace -}}
+{{- range $label, $value := include .pods .root | fromYaml -}}
+{{- $own = printf "%s,%s=%q" $own (regexReplaceAll "[./]" $label "_") $value -}}
+{{- end -}}
+{{- .root.Values.metrics.prometheusRule.selector | default $own -}}
 {{- end }}

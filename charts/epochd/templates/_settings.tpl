@@ -6,6 +6,11 @@
 {{- with include "epochd.parentShutdownTime" . -}}
 {{- $_ := set $sections.service "parent_shutdown_time" . -}}
 {{- end -}}
+{{- /* A Service sends new connections to a terminating pod until every node has received the change. */ -}}
+{{- $spareMs := sub (mul 1000 (sub .Values.terminationGracePeriodSeconds 5)) (include "epochd.ms" .Values.settings.drain_time) -}}
+{{- if and .Values.service.enabled (not .Values.hostNetwork) (gt $spareMs 5000) -}}
+{{- $_ := set $sections.service "pre_drain_delay" "5s" -}}
+{{- end -}}
 {{- range $name, $value := .Values.settings -}}
 {{- with get $places $name -}}
 {{- if not (kindIs "invalid" $value) -}}

@@ -1,7 +1,7 @@
 {{- include "epochd.deriveValues" . -}}
 {{- include "epochd.checks" . }}
 {{- $hot := .Values.hotRestart }}
-{{- $user := .Values.podSecurityContext }}
+{{- $user := include "epochd.user" . | fromYaml }}
 apiVersion: apps/v1
 kind: {{ .Values.kind }}
 metadata:
@@ -19,7 +19,9 @@ spec:
       {{- include "epochd.selectorLabels" . | nindent 6 }}
   minReadySeconds: {{ .Values.rollout.minReadySeconds }}
   {{- if eq .Values.kind "Deployment" }}
+  {{- if not (or .Values.autoscaling.enabled (kindIs "invalid" .Values.replicas)) }}
   replicas: {{ .Values.replicas }}
+  {{- end }}
   # Start a new pod before stopping an old one.
   strategy:
     type: RollingUpdate
@@ -75,28 +77,27 @@ spec:
       {{- end }}
       {{- if .Values.hostNetwork }}
       hostNetwork: true
-      dnsPolicy: ClusterFirstWithHostNet
+      {{- end }}
+      {{- with .Values.dnsPolicy | default (.Values.hostNetwork | ternary "ClusterFirstWithHostNet" "") }}
+      dnsPolicy: {{ . }}
       {{- end }}
       {{- if and $hot.enabled .Values.shareProcessNamespace }}
       shareProcessNamespace: true
       {{- end }}
       securityContext:
-        {{- toYaml $user | nindent 8 }}
+        {{- toYaml .Values.podSecurityContext | nindent 8 }}
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ . }}
+      {{- range $field := list "priorityClassName" "nodeSelector" "affinity" "tolerations" "dnsConfig" }}
+      {{- with get $.Values $field }}
+      {{- dict $field . | toYaml | nindent 6 }}
       {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector:
-        {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.affinity }}
-      affinity:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
+      {{- with .Values.topologySpreadConstraints }}
+      {{- $own := dict "labelSelector" (dict "matchLabels" (include "epochd.selectorLabels" $ | fromYaml)) }}
+      topologySpreadConstraints:
+        {{- range . }}
+        {{- list (hasKey . "labelSelector" | ternary . (merge (deepCopy .) $own)) | toYaml | nindent 8 }}
+        {{- end }}
       {{- end }}
       {{- if or $hot.enabled .Values.extraInitContainers }}
       initContainers:
@@ -107,7 +108,7 @@ spec:
           imagePullPolicy: {{ .Values.epochd.image.pullPolicy }}
           args: [install, --to, /opt/epochd{{ if $hot.crossPod }}, --announce, /host/state{{ end }}]
           securityContext:
-            {{- include "epochd.containerSecurityContext" . | nindent 12 }}
+            {{- toYaml .Values.securityContext | nindent 12 }}
           {{- with .Values.epochd.initResources }}
           resources:
             {{- toYaml . | nindent 12 }}

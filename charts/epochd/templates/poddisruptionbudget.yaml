@@ -7,7 +7,13 @@ metadata:
   labels:
     {{- include "epochd.labels" . | nindent 4 }}
 spec:
-  minAvailable: {{ .Values.podDisruptionBudget.minAvailable }}
+  {{- with .Values.podDisruptionBudget }}
+  {{- if kindIs "invalid" .maxUnavailable }}
+  minAvailable: {{ .minAvailable | default 1 }}
+  {{- else }}
+  maxUnavailable: {{ .maxUnavailable }}
+  {{- end }}
+  {{- end }}
   selector:
     matchLabels:
       {{- include "epochd.selectorLabels" . | nindent 6 }}

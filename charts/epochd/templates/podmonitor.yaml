@@ -17,7 +17,8 @@ spec:
     matchLabels:
       {{- include "epochd.selectorLabels" . | nindent 6 }}
   podMetricsEndpoints:
-    - path: /metrics
+    {{- range $isEnvoy := $metrics.podMonitor.envoy.enabled | ternary (list false true) (list false) }}
+    - path: {{ $isEnvoy | ternary "/v1/services/envoy/envoy/metrics" "/metrics" }}
       scheme: {{ $metrics.scheme }}
       interval: {{ $metrics.podMonitor.interval }}
       {{- if eq $metrics.scheme "https" }}
@@ -43,4 +44,14 @@ spec:
         - {action: replace, sourceLabels: [__meta_kubernetes_pod_container_name, __meta_kubernetes_pod_ip], regex: '{{ $container }};(.*:.*)', targetLabel: __address__, replacement: '[$1]:{{ $port }}'}
         {{- end }}
         - {action: replace, sourceLabels: [__meta_kubernetes_pod_node_name], targetLabel: node}
+        {{- include "epochd.selectorRelabelings" $ | nindent 8 }}
+      {{- if $isEnvoy }}
+        # Both targets have the same address, so they need different jobs.
+        - {action: replace, targetLabel: job, replacement: {{ $.Release.Namespace }}/{{ include "epochd.fullname" $ }}/envoy}
+      {{- with $metrics.podMonitor.envoy.metricRelabelings }}
+      metricRelabelings:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- end }}
+    {{- end }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "epochd.deriveValues" . -}}
 {{- if .Values.metrics.prometheusRule.enabled }}
 {{- $rule := .Values.metrics.prometheusRule }}
 {{- /*
@@ -8,9 +9,9 @@
 {{- $alerts := .Files.Get "files/alerts.yaml" }}
 {{- if .Values.operator.enabled }}
 {{- $alerts = print $alerts (.Files.Get "files/fleet_alerts.yaml") }}
-{{- $alerts = $alerts | replace "%FLEETS%" (include "epochd.fleetSelector" .) | replace "%DRIFT_FOR%" $rule.driftFor }}
+{{- $alerts = $alerts | replace "%FLEETS%" (include "epochd.seriesSelector" (dict "root" . "pods" "epochd.operatorSelector")) | replace "%DRIFT_FOR%" $rule.driftFor }}
 {{- end }}
-{{- $alerts = $alerts | replace "%SELECTOR%" (include "epochd.seriesSelector" .) | replace "%RUNBOOK%" $rule.runbookUrl }}
+{{- $alerts = $alerts | replace "%SELECTOR%" (include "epochd.seriesSelector" (dict "root" . "pods" "epochd.selectorLabels")) | replace "%RUNBOOK%" $rule.runbookUrl }}
 {{- $alerts = $alerts | replace "%NOT_READY_FOR%" $rule.notReadyFor | replace "%STARTS%" $starts }}
 {{- $alerts = $alerts | replace "%RELEASE%" (printf "%s/%s" .Release.Namespace (include "epochd.fullname" .)) }}
 apiVersion: monitoring.coreos.com/v1

@@ -8,3 +8,9 @@ operator:
   enabled: true
   mayDeletePods: true
   api: { serverName: epochd.edge.example, key: { secretName: edge-operator } }
+  nodeSelector: { pool: system }
+  tolerations: [{ key: system, operator: Exists }]
+  affinity:
+    nodeAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        nodeSelectorTerms: [{ matchExpressions: [{ key: edge, operator: DoesNotExist }] }]

@@ -1,6 +1,11 @@
-{{- /* Renders the name of a hook's resources. Takes {root, suffix}. */ -}}
+{{- /* Renders the name of a hook's resources, in at most 63 characters. Takes {root, suffix}. */ -}}
 {{- define "epochd.hookName" -}}
-{{- printf "%s-%s" (include "epochd.fullname" .root | trunc 54 | trimSuffix "-") .suffix -}}
+{{- $name := include "epochd.fullname" .root -}}
+{{- $room := sub 62 (len .suffix) | int -}}
+{{- if gt (len $name) $room -}}
+{{- $name = print (trunc (sub $room 6 | int) $name) (sha256sum $name | trunc 6) -}}
+{{- end -}}
+{{- printf "%s-%s" $name .suffix -}}
 {{- end }}
 
 {{- /*
@@ -36,12 +41,12 @@ affinity:
 {{- end }}
 {{- end }}
 
-{{- /* Renders the container settings that the hooks share. Takes the container's resources. */ -}}
+{{- /* Renders the container settings that the hooks share. Takes {root, resources}. */ -}}
 {{- define "epochd.hookContainer" -}}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
-  {{- include "epochd.containerSecurityContext" . | nindent 2 }}
-{{- with . }}
+  {{- toYaml .root.Values.securityContext | nindent 2 }}
+{{- with .resources }}
 resources:
   {{- toYaml . | nindent 2 }}
 {{- end }}

@@ -68,7 +68,7 @@ spec:
         - --container={{ include "epochd.containerName" . }}
         {{- end }}
         - --timeout={{ .Values.helmTest.timeout }}
-      {{- include "epochd.hookContainer" .Values.helmTest.resources | nindent 6 }}
+      {{- include "epochd.hookContainer" (dict "root" . "resources" .Values.helmTest.resources) | nindent 6 }}
       volumeMounts:
         - name: bootstrap
           mountPath: /etc/envoy

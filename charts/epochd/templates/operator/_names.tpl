@@ -19,12 +19,6 @@ app.kubernetes.io/name: {{ include "epochd.name" . }}-operator
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
-{{- /* Renders the label matchers for the metrics of this release's operator. */ -}}
-{{- define "epochd.fleetSelector" -}}
-{{- $own := printf "namespace=\"%s\",pod=~\"%s.*\"" .Release.Namespace (include "epochd.operatorName" . | trunc 58) -}}
-{{- .Values.metrics.prometheusRule.selector | default $own -}}
-{{- end }}
-
 {{- /* Renders the image repository of a slot. Takes {root, slot}. */ -}}
 {{- define "epochd.slotRepository" -}}
 {{- (include "epochd.slotImage" . | fromYaml).repository -}}
@@ -44,4 +38,14 @@ app.kubernetes.io/instance: {{ .Release.Name }}
  */}}
 {{- define "epochd.celIsImageOf" -}}
 ({{ index . 0 }}.startsWith({{ index . 1 }}) && {{ index . 0 }}.substring(size({{ index . 1 }})).matches("^[:@][^/]+$"))
+{{- end }}
+
+{{/*
+ * CEL expression: a request for a ConfigMap or Secret writes only data, with the operator's service account as the
+ * owner. The type matters, because Kubernetes fills a token Secret with any account's token. Labels and annotations are
+ * not checked, because mutating webhooks add their own.
+ */}}
+{{- define "epochd.celWritesOnlyState" -}}
+dyn(object).all(key, key in ["apiVersion", "kind", "metadata", "data"] || (key == "type" && dyn(object)[key] == "Opaque")) &&
+(!has(object.metadata.ownerReferences) || object.metadata.ownerReferences.all(one, one.kind == "ServiceAccount" && one.name == {{ include "epochd.operatorName" . | quote }}))
 {{- end }}

@@ -34,6 +34,11 @@ spec:
         runAsGroup: 65532
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
+      {{- range $field := list "priorityClassName" "nodeSelector" "affinity" "tolerations" }}
+      {{- with get $.Values.operator $field }}
+      {{- dict $field . | toYaml | nindent 6 }}
+      {{- end }}
+      {{- end }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -51,6 +56,8 @@ spec:
             - --fleet
             - {{ include "epochd.fullname" $ }}
             - --lease
+            - {{ $name }}
+            - --owner
             - {{ $name }}
             - --api-port
             - {{ $.Values.metrics.port | quote }}
@@ -87,7 +94,10 @@ spec:
             {{- toYaml . | nindent 12 }}
           {{- end }}
           securityContext:
-            {{- include "epochd.containerSecurityContext" $ | nindent 12 }}
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
           {{- if or $hasOwnTls $hasOwnKey }}
           volumeMounts:
             {{- if $hasOwnTls }}

@@ -14,5 +14,9 @@ spec:
     matchLabels:
       {{- include "epochd.operatorSelector" . | nindent 6 }}
   podMetricsEndpoints:
-    - {port: http, path: /metrics, interval: {{ .Values.metrics.podMonitor.interval }}}
+    - port: http
+      path: /metrics
+      interval: {{ .Values.metrics.podMonitor.interval }}
+      relabelings:
+        {{- include "epochd.selectorRelabelings" . | nindent 8 }}
 {{- end }}

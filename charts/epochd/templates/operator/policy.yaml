@@ -46,10 +46,11 @@ spec:
         !variables.isUpdate ||
         (variables.after.all(key, key.startsWith("epochd.dev/") || (key in variables.before && variables.before[key] == variables.after[key])) &&
         variables.before.all(key, key.startsWith("epochd.dev/") || key in variables.after))
-    - message: the operator may not change labels, finalizers and owners, or any other metadata
+    - message: the operator may not change labels, finalizers and owners, or any other metadata, except the revision label
       expression: >-
         !variables.isUpdate ||
-        {{ include "epochd.celEqualExcept" (list "object.metadata" "oldObject.metadata" (list "annotations" "generation" "managedFields")) }}
+        ({{ include "epochd.celEqualExcept" (list "object.metadata" "oldObject.metadata" (list "annotations" "generation" "labels" "managedFields")) }} &&
+        {{ include "epochd.celEqualExcept" (list "object.metadata.labels" "oldObject.metadata.labels" (list "controller-revision-hash")) }})
     - message: the operator may only change images and ephemeral containers in a pod's spec
       expression: >-
         !variables.isUpdate ||
@@ -100,7 +101,7 @@ spec:
     resourceRules:
       - apiGroups: [""]
         apiVersions: [v1]
-        operations: [UPDATE]
+        operations: [CREATE, UPDATE]
         resources: [configmaps]
         resourceNames: [{{ include "epochd.approvedName" . }}]
   matchConditions:
@@ -109,12 +110,12 @@ spec:
   validations:
     - message: the operator may only write a copy of the bootstrap ConfigMap
       expression: >-
-        has(object.data) && has(params.data) &&
-        object.data.all(key, key in params.data && object.data[key] == params.data[key])
+        (has(object.data) ? object.data : {}) == (oldObject != null && has(oldObject.data) ? oldObject.data : {}) ||
+        (has(object.data) && has(params.data) &&
+        object.data.all(key, key in params.data && object.data[key] == params.data[key]))
     - message: the operator may change nothing but data in this ConfigMap
       expression: >-
-        {{ include "epochd.celEqualExcept" (list "object" "oldObject" (list "data" "metadata")) }} &&
-        {{ include "epochd.celEqualExcept" (list "object.metadata" "oldObject.metadata" (list "managedFields")) }}
+        {{- include "epochd.celWritesOnlyState" . | nindent 8 }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -144,7 +145,7 @@ spec:
     resourceRules:
       - apiGroups: [""]
         apiVersions: [v1]
-        operations: [UPDATE]
+        operations: [CREATE, UPDATE]
         resources: [secrets]
         resourceNames: [{{ include "epochd.credentialsName" . }}]
   matchConditions:
@@ -152,11 +153,10 @@ spec:
       expression: request.userInfo.username == "system:serviceaccount:{{ .Release.Namespace }}:{{ include "epochd.operatorName" . }}"
   validations:
     - message: the operator may only fill this Secret while it is empty
-      expression: "!has(oldObject.data) || size(oldObject.data) == 0"
+      expression: "oldObject == null || !has(oldObject.data) || size(oldObject.data) == 0"
     - message: the operator may change nothing but data in this Secret
       expression: >-
-        {{ include "epochd.celEqualExcept" (list "object" "oldObject" (list "data" "metadata")) }} &&
-        {{ include "epochd.celEqualExcept" (list "object.metadata" "oldObject.metadata" (list "managedFields")) }}
+        {{- include "epochd.celWritesOnlyState" . | nindent 8 }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -29,23 +29,33 @@ rules:
     resources: [{{ eq .Values.kind "DaemonSet" | ternary "daemonsets" "deployments" }}]
     resourceNames: [{{ include "epochd.fullname" . }}]
     verbs: [get]
+  {{- if eq .Values.kind "DaemonSet" }}
+  - apiGroups: [apps]
+    resources: [controllerrevisions]
+    verbs: [list]
+  {{- end }}
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [{{ include "epochd.bootstrapName" . }}]
+    verbs: [get]
+  # The operator's state is not part of the release, where an upgrade could overwrite it. This account owns it instead.
+  - apiGroups: [""]
+    resources: [serviceaccounts]
+    resourceNames: [{{ $name }}]
     verbs: [get]
   # Publish the bootstrap for new pods. The admission policy only allows a copy of the desired bootstrap.
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [{{ include "epochd.approvedName" . }}]
-    verbs: [get, patch]
+    verbs: [get, create, patch]
   {{- if include "epochd.usesGeneratedCredentials" . }}
-  # Generate the credentials of the pods' API. The admission policy only allows filling the Secret while it is empty.
+  # Generate the credentials of the pods' API. The admission policy does not allow changing them.
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [{{ include "epochd.credentialsName" . }}]
-    verbs: [get, patch]
+    verbs: [get, create, patch]
   {{- end }}
-  # Set pod annotations and slot images. The admission policy restricts `patch` to those fields.
+  # Set pod annotations, slot images and the revision label. The admission policy restricts `patch` to those fields.
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, patch{{ if .Values.operator.mayDeletePods }}, delete{{ end }}]
@@ -59,7 +69,7 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [create]
-  # Leader election. RBAC cannot restrict `create` to a resource name.
+  # Leader election. RBAC cannot restrict a POST to a resource name.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create]
