@@ -1,5 +1,5 @@
 /**
- * Tests the chart's native sidecars, validation hook and `helm test` on a real node.
+ * Tests the chart's native sidecars, privileged ports, validation hook and `helm test` on a real node.
  *
  * @module
  */
@@ -9,7 +9,7 @@ import { until } from "../support/until.ts";
 import { NODE_ADDRESS } from "./support/cluster.ts";
 import { clusterTest, NAMESPACE } from "./support/fixture.ts";
 import { listPods, onlyPod } from "./support/pods.ts";
-import { buildChartBootstrap, HelmRelease, LISTEN_PORT, UPSTREAM_PORT } from "./support/release.ts";
+import { buildChartBootstrap, HelmRelease, LISTEN_PORT, readGuideValues, UPSTREAM_PORT } from "./support/release.ts";
 import { RemoteTraffic } from "./support/remote_traffic.ts";
 
 const POLL_OPTIONS = { timeoutMs: 120_000, everyMs: 250 };
@@ -109,6 +109,40 @@ await clusterTest(
       assert.ok(envoyAtMs! - sidecarAtMs! >= (SIDECAR_START_S - 1) * 1000, "the sidecar was not slow");
       await release.uninstall();
     });
+
+    for (const way of ["root", "sysctl"]) {
+      await step(`Envoy listens on the node's port 80 and survives a surge roll (${way})`, async () => {
+        await until(
+          "no pod is left",
+          async () => (await cluster.kubectlJson("-n", NAMESPACE, "get", "pods")).items.length === 0,
+          POLL_OPTIONS,
+        );
+        await cluster.runInNodeNetwork("sysctl", [`net.ipv4.ip_unprivileged_port_start=${way === "root" ? 1024 : 80}`]);
+        const values = directory.write("values.yaml", way === "root" ? readGuideValues("Listen on port 80") : "");
+        // The previous release had the same name and another user, and has left its files on the node.
+        const release = new HelmRelease(cluster, NAMESPACE, "epochd");
+        const set = {
+          "hostNetwork": true,
+          "hotRestart.crossPod": true,
+          "hotRestart.surge": true,
+          "settings.drain_time": "3s",
+        };
+        const common = { generation: "first", listenPort: 80, set };
+        await release.installOrUpgradeAndWait({ ...common, envoyVersion: "1.39.3" }, "-f", values);
+        const before = await waitForReadyPod(NAMESPACE);
+        await using traffic = await RemoteTraffic.start(cluster, {
+          hostname: NODE_ADDRESS,
+          port: 80,
+          upstreamPort: UPSTREAM_PORT,
+        });
+        await release.installOrUpgradeAndWait({ ...common, envoyVersion: "1.40.2" }, "-f", values);
+        const after = await waitForReadyPod(NAMESPACE, before.uid);
+        const report = await traffic.stop();
+        assert.deepEqual([report.failed, report.epochs], [0, [0, 1]], JSON.stringify(report.failures));
+        assert.match((await release.exec(after.name, "epochd", "doctor")).stdout, / 0 warnings, 0 failed/);
+        await release.uninstall();
+      });
+    }
 
     const release = new HelmRelease(cluster, RESTRICTED, "epochd");
     const set = { "validation.enabled": true, "networkPolicy.enabled": true };

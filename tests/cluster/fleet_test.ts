@@ -71,6 +71,7 @@ await clusterTest("one command installs a fleet", { level: "restricted" }, async
       async () => (await listPods(cluster, NAMESPACE, "edge")).length === 0,
       WAIT_OPTIONS,
     );
+    await kubectl("wait", "--for=delete", `secret/${NAME}-credentials`, `configmap/${NAME}-approved`, "--timeout=120s");
     await kubectl("create", "secret", "tls", "own", "--cert", certPath, "--key", keyPath);
     await install("--set", "metrics.tls.secretName=own,operator.api.serverName=api.example,operator.replicas=1");
     const { exitCode, message } = await until("the operator has exited", async () => {

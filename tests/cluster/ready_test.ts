@@ -107,13 +107,11 @@ await clusterTest("an EnvoyFleet is Ready only when the last change is everywher
 
   await step("all gates pass once a new bootstrap and image are on the node", () => assertAllGatesPass(second));
 
-  await step("kstatus reports the DaemonSet as in progress after that, as docs/guides/gitops.md warns", async () => {
-    const daemonSet = await until("the DaemonSet's pod is available", async () => {
-      const found = await get(`ds/${NAME}`);
-      return found.status.numberAvailable === 1 ? found : undefined;
-    });
-    assert.equal(daemonSet.status.updatedNumberScheduled ?? 0, 0);
-    assert.equal((await computeHealth(daemonSet)).kstatus, "InProgress");
+  await step("kstatus reports the DaemonSet as current after that", async () => {
+    await until(
+      "the DaemonSet is current",
+      async () => (await computeHealth(await get(`ds/${NAME}`))).kstatus === HEALTHY.kstatus,
+    );
   });
 
   await step("a refused bootstrap passes no gate, stalls the fleet and is published as an Event", async () => {

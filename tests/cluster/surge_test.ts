@@ -148,7 +148,7 @@ await clusterTest(
       const before = await pod();
       await assertNoDowntime(async () => {
         // An unknown Envoy flag makes every start of the new pod fail.
-        const set = { ...SURGE, "envoy.args[0]": "--no-such-flag" };
+        const set = { ...SURGE, "envoy.args[0]": "--no-such-flag", "validation.enabled": false };
         const { code, stderr } = await release.tryInstallOrUpgrade({
           generation: "third",
           envoyVersion: "1.40.2",
@@ -164,6 +164,48 @@ await clusterTest(
         await cluster.helm("rollback", "epochd", "-n", NAMESPACE);
         await release.waitForRollout();
         await until("the failed pod is gone", async () => (await pod()).uid === before.uid, POLL_OPTIONS);
+      });
+    });
+
+    const serving = async () => (await listPods(cluster, NAMESPACE, "epochd")).find(({ ready }) => ready)!;
+
+    await step(
+      "with a typo in the ConfigMap, a deleted pod's replacement takes over with the last good bootstrap",
+      async () => {
+        await release.editBootstrap(`${buildChartBootstrap("typo")}no_such_field: 1\n`);
+        // The second pod to be deleted has never had a valid file.
+        for (const _ of [1, 2]) {
+          const before = await pod();
+          const isRefused = async () =>
+            /refused/.test((await release.exec(before.name, "epochd", "status", "--check")).stdout);
+          await until("the pod has refused the typo", isRefused, POLL_OPTIONS);
+          await using traffic = await RemoteTraffic.start(cluster, {
+            hostname: NODE_ADDRESS,
+            port: LISTEN_PORT,
+            upstreamPort: UPSTREAM_PORT,
+          });
+          await cluster.kubectl("-n", NAMESPACE, "delete", "pod", before.name);
+          const { restarts } = await waitForReplacement(before);
+          const { failed, failures, generations, epochs } = await traffic.stop();
+          assert.deepEqual(
+            [failed, generations, epochs.length, restarts],
+            [0, ["third"], 2, 0],
+            JSON.stringify(failures),
+          );
+        }
+      },
+    );
+
+    await step("a roll stalls until the typo is fixed", async () => {
+      const before = await pod();
+      await assertNoDowntime(async () => {
+        await cluster.kubectl("-n", NAMESPACE, "rollout", "restart", "ds/epochd");
+        const hasFailed = async () =>
+          (await listPods(cluster, NAMESPACE, "epochd")).some(({ restarts }) => restarts > 1);
+        await until("the new pod has failed twice", hasFailed, POLL_OPTIONS);
+        assert.deepEqual(await serving(), before);
+        await release.editBootstrap(buildChartBootstrap("third"));
+        await waitForReplacement(before);
       });
     });
 

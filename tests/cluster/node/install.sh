@@ -5,11 +5,12 @@ set -euo pipefail
 mkdir -p "$BIN"
 exec 9>"$CLUSTER_DIR/install.lock"
 flock 9
-[ "$(cat "$BIN/.stamp" 2>/dev/null)" != "$CONDA_PACKAGES" ] || exit 0
+programs="etcd helm kube-apiserver kube-controller-manager kube-proxy kube-scheduler kubelet kubectl"
+[ "$(cat "$BIN/.stamp" 2>/dev/null)" != "$CONDA_PACKAGES $programs" ] || exit 0
 command -v micromamba >/dev/null || { echo "micromamba is missing (see tests/cluster/README.md)" >&2; exit 1; }
 rm -rf "$BIN/.stamp" "$CLUSTER_DIR/conda"
 micromamba create --quiet --yes --prefix "$CLUSTER_DIR/conda" --override-channels --channel conda-forge $CONDA_PACKAGES
-for name in etcd helm kube-apiserver kube-controller-manager kube-scheduler kubelet kubectl; do
+for name in $programs; do
   ln -sf "../conda/bin/$name" "$BIN/$name"
 done
-echo "$CONDA_PACKAGES" >"$BIN/.stamp"
+echo "$CONDA_PACKAGES $programs" >"$BIN/.stamp"

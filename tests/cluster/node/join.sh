@@ -19,4 +19,5 @@ ip -n "$NETNS" route add default via $API_IP dev node1 src "$NODE_IP"
 start_containerd
 "$here/load.sh" "$@"
 start_kubelet
+start_kube_proxy
 wait_for_node

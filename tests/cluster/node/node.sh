@@ -99,8 +99,15 @@ cgroup_root() {
   echo "/epochd-$NODE"
 }
 
+start_kube_proxy() {
+  # Leave the size of the conntrack table alone, because it applies to the whole machine.
+  part kube-proxy "$BIN/kube-proxy" --kubeconfig="$KUBECONFIG" --hostname-override="$NODE" --proxy-mode=iptables \
+    --cluster-cidr=10.244.0.0/16 --conntrack-max-per-core=0
+}
+
 wait_for_node() {
   wait_for 180 "$NODE to register" k get node "$NODE"
   wait_for 180 "$NODE to be Ready" k wait --for=condition=Ready "node/$NODE" --timeout=1s
-  alive containerd kubelet
+  wait_for 60 "kube-proxy of $NODE" in_net curl -sk --noproxy '*' --max-time 1 https://10.96.0.1
+  alive containerd kubelet kube-proxy
 }

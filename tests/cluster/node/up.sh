@@ -15,11 +15,8 @@ mkdir -p "$RUN" "$CLUSTER_DIR/etcd"
 sysctl vm.overcommit_memory kernel.panic kernel.panic_on_oops >"$RUN/sysctl.saved"
 
 start_namespaces
-# There is no kube-proxy, so forward the `kubernetes` Service address to the API server by hand.
+# node1 has no default route, and a connection needs a route before kube-proxy's rules can change its destination.
 ip -n $NETNS route add 10.96.0.0/16 dev lo src "$NODE_IP"
-for chain in PREROUTING OUTPUT; do
-  in_net iptables -w -t nat -A $chain -d 10.96.0.1 -p tcp --dport 443 -j DNAT --to-destination $API_IP:6443
-done
 start_containerd
 # A new watch fails unless the API server's cache learns etcd's latest revision within 3 s. It can request that only
 # from etcd 3.4.31 on, so have etcd send it periodically.
@@ -45,6 +42,7 @@ part kcm "$BIN/kube-controller-manager" --kubeconfig="$PKI/kcm.conf" --bind-addr
 part sched "$BIN/kube-scheduler" --kubeconfig="$PKI/sched.conf" --bind-address=127.0.0.1 --leader-elect=false
 
 start_kubelet
+start_kube_proxy
 joins=()
 for node in $(node_names | tail -n +2); do
   "$here/join.sh" "$node" "$@" &

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 
 const INSTALL_TIMEOUT_MS = 15 * 60_000;
@@ -28,6 +29,26 @@ export async function installKubernetesOrSkipReason(): Promise<string | undefine
     signal: AbortSignal.timeout(INSTALL_TIMEOUT_MS),
   }).output();
   return success ? undefined : `cannot install helm and Kubernetes: ${lastLine(stderr)}`;
+}
+
+/** Programs from conda-forge that only some tests need. Debian's Prometheus cannot discover pods. */
+const EXTRA_PROGRAMS = {
+  helm4: { spec: "kubernetes-helm=4.2.0", file: "helm" },
+  prometheus: { spec: "prometheus=2.34.0", file: "prometheus" },
+} as const;
+
+/** Installs a program if it is missing, and returns its path. Call it while a cluster is up, whose lock protects it. */
+export async function installProgram(name: keyof typeof EXTRA_PROGRAMS): Promise<string> {
+  const { spec, file } = EXTRA_PROGRAMS[name];
+  const prefix = join(clusterDir, spec.replace("=", "-"));
+  const path = join(prefix, "bin", file);
+  if (existsSync(path)) return path;
+  const { success, stderr } = await new Deno.Command("micromamba", {
+    args: ["create", "--quiet", "--yes", "--prefix", prefix, "--override-channels", "--channel", "conda-forge", spec],
+    signal: AbortSignal.timeout(INSTALL_TIMEOUT_MS),
+  }).output();
+  if (!success) throw new Error(`cannot install ${spec}: ${lastLine(stderr)}`);
+  return path;
 }
 
 export async function hasProgram(program: string): Promise<boolean> {

@@ -200,6 +200,7 @@ function buildClusterEnv(): Record<string, string> {
   const helm = join(clusterDir, "run/helm");
   return {
     CLUSTER_DIR: clusterDir,
+    PATH: `${join(clusterDir, "bin")}:${Deno.env.get("PATH")}`,
     KUBECONFIG: join(clusterDir, "admin.conf"),
     HELM_CACHE_HOME: `${helm}/cache`,
     HELM_CONFIG_HOME: `${helm}/config`,

@@ -45,10 +45,19 @@ export async function clusterTest(
       await cluster.apply({ apiVersion: "v1", kind: "Namespace", metadata: { name: NAMESPACE, labels } });
       const step: ClusterFixture["step"] = async (title, of) => {
         if (!await t.step(title, of)) {
-          throw new Error(`step "${title}" failed; skipping the remaining steps, which depend on it`);
+          const state = await describePods(cluster);
+          throw new Error(`step "${title}" failed; skipping the remaining steps, which depend on it\n${state}`);
         }
       };
       await act({ cluster, directory, step });
     },
   });
+}
+
+/** Returns the list of the namespace's pods and the end of their logs, which are gone once the cluster has stopped. */
+async function describePods(cluster: Cluster): Promise<string> {
+  const read = async (...args: string[]) =>
+    (await cluster.tryKubectl("-n", NAMESPACE, "--request-timeout=10s", ...args)).stdout;
+  return await read("get", "pods") +
+    await read("logs", "-l", "app.kubernetes.io/name", "--all-containers", "--prefix", "--ignore-errors", "--tail=15");
 }

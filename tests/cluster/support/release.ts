@@ -19,6 +19,15 @@ export const ADMIN_PORT = 9_901;
 /** The chart values that install a fleet from the images of {@link writeChartImageArchives}. */
 export const FLEET_VALUES_PATH: string = join(projectDir, "tests/cluster/fleet.yaml");
 
+/** Helm flags that select those images, without the operator. */
+export const IMAGE_FLAGS: readonly string[] = ["-f", FLEET_VALUES_PATH, "--set", "operator.enabled=false"];
+
+/** Returns the first YAML block under a heading of the Kubernetes guide. */
+export function readGuideValues(heading: string): string {
+  const section = Deno.readTextFileSync(join(projectDir, "docs/guides/kubernetes.md")).split(`## ${heading}\n`)[1]!;
+  return /```yaml\n([^]*?) *```/.exec(section)![1]!;
+}
+
 /** Writes archives of the Envoy, epochd and operator images that the chart uses, and returns their paths. */
 export async function writeChartImageArchives(
   versions: readonly EnvoyVersion[],

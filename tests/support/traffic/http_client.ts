@@ -5,7 +5,9 @@
  * @module
  */
 
-export type Target = { readonly hostname?: string; readonly port: number } | { readonly path: string };
+export type Target = { readonly hostname?: string; readonly port: number; readonly tls?: Deno.StartTlsOptions } | {
+  readonly path: string;
+};
 
 export type FailureKind =
   /** The connection was refused because nothing listens on the address. */
@@ -74,7 +76,8 @@ export class HttpConnection implements Disposable {
   static async open(target: Target, timeoutMs: number = DEFAULT_TIMEOUT_MS): Promise<HttpConnection> {
     const opening: Promise<Deno.Conn> = "path" in target
       ? Deno.connect({ transport: "unix", path: target.path })
-      : Deno.connect({ hostname: target.hostname ?? "127.0.0.1", port: target.port });
+      : Deno.connect({ hostname: target.hostname ?? "127.0.0.1", port: target.port })
+        .then<Deno.Conn>((conn) => target.tls === undefined ? conn : Deno.startTls(conn, target.tls));
     let timer: ReturnType<typeof setTimeout> | undefined;
     const late = new Promise<undefined>((resolve) => {
       timer = setTimeout(() => resolve(undefined), timeoutMs);

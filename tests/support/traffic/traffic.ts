@@ -14,6 +14,7 @@ export type { TrafficReport } from "./meter.ts";
 export interface TrafficOptions {
   readonly port: number;
   readonly hostname?: string;
+  readonly tls?: Deno.StartTlsOptions;
   /** Unix socket to connect to instead of `port`. */
   readonly socketPath?: string;
   /** Request path. The default, `/direct`, gets a direct response from Envoy and puts no load on the upstream. */
@@ -52,8 +53,8 @@ const STARVED_MS = 100;
 
 export function startTraffic(options: TrafficOptions): Traffic {
   const { newConnectionClients = 2, keepAliveClients = 2, heldStreams = 0, requestsPerSecond = 400 } = options;
-  const { hostname = "127.0.0.1", port, socketPath } = options;
-  const target = socketPath === undefined ? { hostname, port } : { path: socketPath };
+  const { hostname = "127.0.0.1", port, socketPath, tls } = options;
+  const target = socketPath === undefined ? { hostname, port, tls } : { path: socketPath };
   const path = options.path ?? "/direct";
   const timeoutMs = options.timeoutMs ?? 10_000;
   const permanent = options.stream ?? { chunks: 100, everyMs: 50 };
