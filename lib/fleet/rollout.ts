@@ -55,14 +55,20 @@ export function hasPassedCanaryChecks({ kind, isChecked }: PodRolloutState): boo
  * bootstrap.
  */
 export function findActiveRollout(fleet: Fleet): Rollout | undefined {
-  return listRollouts(fleet).find((rollout) =>
+  const rollouts = listRollouts(fleet);
+  return rollouts.find((rollout) =>
     hasFailedTarget(rollout) || rollout.podStates.some(({ kind }) => kind !== "arrived" && kind !== "silent")
-  );
+  ) ?? rollouts.find((rollout) => isTargetRejected(rollout, fleet));
 }
 
 /** Whether a new bootstrap or image has failed. Deleting the pod in which it failed does not change that. */
-function hasFailedTarget({ aspect, isRollback, failures }: Omit<Rollout, "podStates">): boolean {
+export function hasFailedTarget({ aspect, isRollback, failures }: Omit<Rollout, "podStates">): boolean {
   return aspect !== "template" && !isRollback && failures.length > 0;
+}
+
+/** Whether a new bootstrap or image must not spread or be proven, because it has failed or was aborted. */
+function isTargetRejected(rollout: Rollout, fleet: Fleet): boolean {
+  return rollout.aspect !== "template" && isRolloutStopped(rollout, fleet);
 }
 
 /**
@@ -78,9 +84,9 @@ export function isRolloutStopped({ isRollback, failures }: Rollout, { spec }: Fl
  * unreachable and not Ready are ignored, but at least one pod must match.
  */
 export function isGoalReached(fleet: Fleet, aspects: readonly Aspect[] = ASPECTS): boolean {
-  return listRollouts(fleet).filter(({ aspect }) => aspects.includes(aspect)).every(({ podStates }) =>
-    podStates.some(({ kind }) => kind === "arrived") &&
-    podStates.every(({ kind, pod }) => kind === "arrived" || (kind === "silent" && !pod.ready))
+  return listRollouts(fleet).filter(({ aspect }) => aspects.includes(aspect)).every((rollout) =>
+    !isTargetRejected(rollout, fleet) && rollout.podStates.some(({ kind }) => kind === "arrived") &&
+    rollout.podStates.every(({ kind, pod }) => kind === "arrived" || (kind === "silent" && !pod.ready))
   );
 }
 
@@ -88,7 +94,7 @@ export function isGoalReached(fleet: Fleet, aspects: readonly Aspect[] = ASPECTS
 export function listRollouts(fleet: Fleet): readonly Rollout[] {
   const { spec, persisted: { proven } } = fleet;
   const goal = getEffectiveGoal(fleet);
-  return ASPECTS.flatMap((aspect) => {
+  const rollouts = ASPECTS.flatMap((aspect) => {
     const target = formatRolloutTargetId(aspect, goal);
     if (target === undefined) return [];
     const targetFailures = fleet.persisted.failures.filter((one) => one.target === target);
@@ -102,6 +108,11 @@ export function listRollouts(fleet: Fleet): readonly Rollout[] {
       .map((pod) => computePodState(pod, { aspect, goal, target, approval, isRollback, failures }, fleet));
     return [{ aspect, goal, target, approval, isRollback, failures, podStates }];
   });
+  // A recreated pod starts with the template's images, so recreate none while those are rejected or undone.
+  const images = rollouts.find(({ aspect }) => aspect === "images");
+  const mayRecreate = images === undefined ||
+    (!isTargetRejected(images, fleet) && images.target === formatRolloutTargetId("images", fleet.goal));
+  return rollouts.filter(({ aspect }) => aspect !== "template" || mayRecreate);
 }
 
 /**

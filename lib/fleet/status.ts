@@ -8,8 +8,10 @@ import * as z from "zod";
 import {
   findActiveRollout,
   getEffectiveGoal,
+  hasFailedTarget,
   hasPassedCanaryChecks,
   isRolloutStopped,
+  listRollouts,
   type Rollout,
 } from "./rollout.ts";
 import {
@@ -149,8 +151,15 @@ export function buildFleetStatus(
   const { persisted: { failures }, pods, spec: { paused, abort, undo, resumedAtMs } } = fleet;
   const { template: _template, ...proven } = fleet.persisted.proven;
   const rollout = findActiveRollout(fleet);
+  // A pod that has a failed image is shown as such, even while a bootstrap is being rolled out.
+  const failed = listRollouts(fleet).filter(hasFailedTarget);
+  const findShownRollout = (pod: Pod) =>
+    failed.find(({ podStates }) => podStates.some((one) => one.pod === pod && STATES[one.kind] === "failed")) ??
+      rollout;
   const members = pods.filter(({ terminating }) => !terminating)
-    .map((pod) => buildNodeStatusEntry(pod, rollout, fleet, previous?.members?.find((one) => one.pod === pod.name)))
+    .map((pod) =>
+      buildNodeStatusEntry(pod, findShownRollout(pod), fleet, previous?.members?.find((one) => one.pod === pod.name))
+    )
     .sort((one, other) => one.node < other.node ? -1 : one.node > other.node ? 1 : 0);
   const phase = computePhase(fleet, rollout);
   const current = failures.filter((one) => rollout?.failures.includes(one));

@@ -145,6 +145,42 @@ for (const change of [{ bootstrap: "two" }, { images: NEW_IMAGES }]) {
   });
 }
 
+Deno.test("an aborted image is not proven when all pods are replaced", () => {
+  const world = createStableFleet(1);
+  world.goal = { ...OLD, images: NEW_IMAGES };
+  world.spec = { ...SPEC, abort: true };
+  world.recreatePod(0);
+  assert.equal(runUntilIdle(world).at(-1), "wait for a new target or a resume");
+  assert.deepEqual(world.memory.proven, OLD);
+});
+
+function createFleetWithFailedImage(): SimulatedFleet {
+  const world = createStableFleet(2, { "envoy:2": "bad_traffic" });
+  world.goal = { ...OLD, images: NEW_IMAGES };
+  runUntilIdle(world);
+  return world;
+}
+
+Deno.test("no pod is recreated from a template whose image has failed or was undone", () => {
+  const { fleet } = createFleetWithFailedImage();
+  const pods = fleet.pods.map((pod) => ({ ...pod, differences: ["metadata.labels"] }));
+  const getStep = (spec: Partial<typeof SPEC>) =>
+    formatOperatorStep(
+      nextStep({ ...fleet, pods, goal: { ...fleet.goal, template: "t" }, spec: { ...SPEC, recreate: true, ...spec } }),
+    );
+  assert.match(getStep({}), /^wait/);
+  assert.match(getStep({ undo: true }), /^wait/);
+  assert.equal(getStep({ resumedAtMs: fleet.nowMs }), "pod-node1 delete");
+});
+
+Deno.test("a node with a failed image stays failed while a bootstrap is rolled out", () => {
+  const world = createFleetWithFailedImage();
+  world.recreatePod(1);
+  world.goal = { ...world.goal, bootstrap: "two" };
+  const { target, members } = buildFleetStatus(world.fleet, nextStep(world.fleet), 1, undefined);
+  assert.deepEqual([target, members![1]!.state], ["bootstrap:two", "failed"]);
+});
+
 Deno.test("deleting the only pod in which a bootstrap has failed does not publish that bootstrap", () => {
   const world = createStableFleet(2);
   world.goal = { ...OLD, bootstrap: "two" };
