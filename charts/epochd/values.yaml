@@ -9,7 +9,7 @@ fullnameOverride: ""
 
 # DaemonSet runs a pod on every node. Deployment runs `replicas` pods and replaces them when the image changes.
 kind: DaemonSet
-# With null or autoscaling.enabled, the chart does not set the count, so an upgrade keeps it.
+# With null, "" or autoscaling.enabled, the chart does not set the count, so an upgrade keeps it.
 replicas: 2
 
 autoscaling:
@@ -17,7 +17,7 @@ autoscaling:
   enabled: false
   minReplicas: 2
   maxReplicas: 10
-  # A percentage of resources.requests.cpu, or null to scale only by `metrics`.
+  # A percentage of resources.requests.cpu, or 0 to scale only by `metrics`.
   targetCPUUtilizationPercentage: 80
   # More metrics, as in autoscaling/v2. Avoid memory, which doubles during every hot restart.
   metrics: []
@@ -179,6 +179,7 @@ securityContext:
   capabilities:
     drop: [ALL]
 # Lifecycle hooks of Envoy's container. epochd drains on SIGTERM, and settings.pre_drain_delay replaces a preStop sleep.
+# The checks of terminationGracePeriodSeconds do not count a preStop hook's time.
 lifecycle: {}
 
 # Allow memory for at least two Envoys plus 70 MB for epochd, and for one more Envoy for each further epoch that is to
@@ -208,6 +209,8 @@ validation:
   initContainers: []
   # A service mesh's sidecar would never exit, and so fail the hook.
   podAnnotations: { sidecar.istio.io/inject: "false", linkerd.io/inject: disabled }
+  podLabels: {}
+  # The default is small requests, and the limits of Envoy's container.
   resources: {}
 
 helmTest:
@@ -353,5 +356,6 @@ extraVolumeMounts: []
 extraInitContainers: []
 # Containers that start together with Envoy's. Envoy does not wait for them.
 extraContainers: []
-# More manifests for the release, as objects or strings. They are rendered as templates.
+# More manifests for the release, as objects or strings. They are rendered as templates. Use a string if a template
+# action has quoted text with spaces, which Helm may wrap in an object.
 extraObjects: []

@@ -299,6 +299,22 @@ const cases: readonly Case[] = [
     set: ["service.ports[0].port=80", "service.ports[0].targetPort=http"],
     message: 'service.ports[0].targetPort "http": must be a number, or a name in `ports`',
   },
+  {
+    name: "a name that a Service cannot have",
+    set: ["fullnameOverride=edge.prod"],
+    message: "edge.prod is not valid for a Service",
+  },
+  {
+    name: "several unnamed Service ports",
+    set: ["service.ports[0].port=80", "service.ports[1].port=81"],
+    message: "service.ports[0].name is required",
+  },
+  {
+    name: "autoscaling by CPU without a request",
+    set: ["kind=Deployment", "autoscaling.enabled=true", "resources.requests=null"],
+    message: "requires resources.requests.cpu",
+  },
+  { name: "a validation without time to run", set: ["validation.timeout=0s"], message: "must be greater than 0s" },
   { name: "enabled=false without a parent's condition", set: ["enabled=false"], message: "condition: epochd.enabled" },
   { name: "a malformed image digest", set: ["envoy.image.digest=latest"], message: "at '/envoy/image/digest'" },
 ];

@@ -108,7 +108,7 @@ Deno.test(`a parent chart can configure and disable the chart${suffix}`, { ignor
   await using directory = tempDir();
   const dependencies = [{ name: "epochd", version: "*", alias: "proxy", condition: "proxy.enabled" }];
   directory.write("Chart.yaml", JSON.stringify({ apiVersion: "v2", name: "parent", version: "1.0.0", dependencies }));
-  const proxy = { enabled: true, kind: "Deployment", replicas: null, operator: { enabled: true } };
+  const proxy = { enabled: true, kind: "Deployment", replicas: "", operator: { enabled: true } };
   directory.write("values.yaml", JSON.stringify({ global: { team: "edge" }, proxy }));
   await Deno.mkdir(directory.at("charts"));
   await packageHelmChart(directory.at("charts/epochd.tgz"));

@@ -48,6 +48,7 @@ Deno.test({
           async () => /nothing but data/.test(await apply(kind, name, { immutable: true })),
         );
         assert.equal(await apply(kind, name), "");
+        assert.match(await apply(kind, name, {}, { finalizers: ["example.test/a"] }), /nothing but data/);
         assert.match(await apply(kind, "other"), /forbidden/);
       }
       const annotations = { "kubernetes.io/service-account.name": "admin" };

@@ -96,6 +96,9 @@
 {{- fail (printf "settings.pre_drain_delay %s: must be less than terminationGracePeriodSeconds (%d) minus settings.drain_time (%s) minus 5 s" $delay $grace $drain) -}}
 {{- end -}}
 {{- end -}}
+{{- if eq (include "epochd.ms" .Values.validation.timeout) "0" -}}
+{{- fail "validation.timeout must be greater than 0s" -}}
+{{- end -}}
 {{- include "epochd.checkService" . -}}
 {{- include "epochd.checkScaling" . -}}
 {{- include "epochd.checkContainers" . -}}
@@ -108,6 +111,9 @@
 {{- define "epochd.checkService" -}}
 {{- $service := .Values.service -}}
 {{- if $service.enabled -}}
+{{- if not (regexMatch "^[a-z][-a-z0-9]*$" (include "epochd.fullname" .)) -}}
+{{- fail (printf "the name %s is not valid for a Service: it must start with a letter and have no dots. Set fullnameOverride, or service.enabled=false" (include "epochd.fullname" .)) -}}
+{{- end -}}
 {{- if and $service.externalTrafficPolicy (eq $service.type "ClusterIP") (not $service.externalIPs) -}}
 {{- fail (printf "service.externalTrafficPolicy %s: requires service.type NodePort or LoadBalancer" $service.externalTrafficPolicy) -}}
 {{- end -}}
@@ -116,6 +122,9 @@
 {{- range .ports -}}{{- $names = append $names .name -}}{{- end -}}
 {{- end -}}
 {{- range $at, $port := $service.ports -}}
+{{- if and (not .name) (gt (len $service.ports) 1) -}}
+{{- fail (printf "service.ports[%d].name is required, because the Service has several ports" $at) -}}
+{{- end -}}
 {{- if and (kindIs "string" .targetPort) (not (has .targetPort $names)) -}}
 {{- fail (printf "service.ports[%d].targetPort %q: must be a number, or a name in `ports`; the Service would have no endpoints" $at .targetPort) -}}
 {{- end -}}
@@ -133,6 +142,8 @@
 {{- fail (printf "autoscaling.minReplicas %d: must not exceed autoscaling.maxReplicas (%d)" (int .minReplicas) (int .maxReplicas)) -}}
 {{- else if not (or .targetCPUUtilizationPercentage .metrics) -}}
 {{- fail "autoscaling.enabled requires autoscaling.targetCPUUtilizationPercentage or autoscaling.metrics" -}}
+{{- else if and .targetCPUUtilizationPercentage (not (or (($.Values.resources).requests).cpu (($.Values.resources).limits).cpu)) -}}
+{{- fail "autoscaling.targetCPUUtilizationPercentage requires resources.requests.cpu, of which it is a percentage" -}}
 {{- end -}}
 {{- end -}}
 {{- with .Values.podDisruptionBudget -}}

@@ -19,7 +19,7 @@ spec:
       {{- include "epochd.selectorLabels" . | nindent 6 }}
   minReadySeconds: {{ .Values.rollout.minReadySeconds }}
   {{- if eq .Values.kind "Deployment" }}
-  {{- if not (or .Values.autoscaling.enabled (kindIs "invalid" .Values.replicas)) }}
+  {{- if not (or .Values.autoscaling.enabled (kindIs "invalid" .Values.replicas) (kindIs "string" .Values.replicas)) }}
   replicas: {{ .Values.replicas }}
   {{- end }}
   # Start a new pod before stopping an old one.

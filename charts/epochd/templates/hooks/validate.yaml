@@ -6,6 +6,9 @@
 {{- $own := .Values.validation }}
 {{- $events := empty $own.enabled | ternary "pre-upgrade" "pre-install,pre-upgrade" }}
 {{- $metadata := include "epochd.hookMetadata" $hook | fromYaml }}
+{{- /* A ResourceQuota may require both. Envoy's own requests might not fit on a node a second time. */}}
+{{- $limits := pick ((.Values.resources).limits | default dict) "cpu" "memory" }}
+{{- $resources := $own.resources | default (dict "requests" (dict "cpu" "10m" "memory" "64Mi") "limits" $limits) }}
 {{- if or .Release.IsUpgrade $own.enabled }}
 {{- include "epochd.checkHookInputs" . }}
 {{- end }}
@@ -44,7 +47,8 @@ spec:
   ttlSecondsAfterFinished: 3600
   template:
     metadata:
-      {{- pick $metadata "labels" | toYaml | nindent 6 }}
+      labels:
+        {{- merge dict $metadata.labels $own.podLabels | toYaml | nindent 8 }}
       {{- with $own.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
@@ -52,7 +56,7 @@ spec:
     spec:
       {{- include "epochd.hookPodSpec" . | nindent 6 }}
       {{- /* A service account that the chart creates may not exist yet. */}}
-      {{- if not .Values.serviceAccount.create }}
+      {{- if or (not .Values.serviceAccount.create) (lookup "v1" "ServiceAccount" .Release.Namespace (include "epochd.serviceAccountName" .)) }}
       serviceAccountName: {{ include "epochd.serviceAccountName" . }}
       {{- end }}
       automountServiceAccountToken: false
@@ -101,7 +105,7 @@ spec:
             {{- with $.Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-          {{- include "epochd.hookContainer" (dict "root" $ "resources" $own.resources) | nindent 10 }}
+          {{- include "epochd.hookContainer" (dict "root" $ "resources" $resources) | nindent 10 }}
           volumeMounts:
             - name: bootstrap
               mountPath: /etc/envoy

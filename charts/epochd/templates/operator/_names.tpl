@@ -47,5 +47,6 @@ app.kubernetes.io/instance: {{ .Release.Name }}
  */}}
 {{- define "epochd.celWritesOnlyState" -}}
 dyn(object).all(key, key in ["apiVersion", "kind", "metadata", "data"] || (key == "type" && dyn(object)[key] == "Opaque")) &&
+(!has(object.metadata.finalizers) || (oldObject != null && has(oldObject.metadata.finalizers) && object.metadata.finalizers == oldObject.metadata.finalizers)) &&
 (!has(object.metadata.ownerReferences) || object.metadata.ownerReferences.all(one, one.kind == "ServiceAccount" && one.name == {{ include "epochd.operatorName" . | quote }}))
 {{- end }}
