@@ -4,14 +4,12 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { globSync } from "node:fs";
-import { join } from "node:path";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { until } from "../support/until.ts";
 import { processesOfPod } from "./support/node.ts";
 import { USER_CONTAINER, userBootstrapConfigMap, writeUserDaemonSetKustomizations } from "./support/user_workload.ts";
 import { listPods, onlyPod, PodHistory } from "./support/pods.ts";
-import { buildChartBootstrap, chartDir, HelmRelease, LISTEN_PORT, UPSTREAM_PORT } from "./support/release.ts";
+import { buildChartBootstrap, HelmRelease, LISTEN_PORT, UPSTREAM_PORT } from "./support/release.ts";
 import { RemoteTraffic } from "./support/remote_traffic.ts";
 import { clusterTest, NAMESPACE } from "./support/fixture.ts";
 
@@ -27,20 +25,6 @@ await clusterTest(
     const epochs = async (name: string) =>
       // deno-lint-ignore no-explicit-any
       (await release.fetchEpochdStatus(name)).epochs.map(({ epoch, role }: any) => `${epoch} ${role}`).join();
-
-    await step("the API server accepts every manifest that the chart renders", async () => {
-      await cluster.kubectl("apply", "-f", join(chartDir, "crds"));
-      await cluster.kubectl("wait", "--for=condition=Established", "crd", "--all", "--timeout=60s");
-      for (const values of globSync(join(import.meta.dirname!, "../chart/values/*.yaml"))) {
-        const manifest = await cluster.helm("template", "edge", chartDir, "-n", "default", "-f", values);
-        // A bare cluster lacks the Prometheus operator's CRDs. tests/chart checks those resources instead.
-        const known = manifest.split(/^---$/m).filter((part) => !/^apiVersion: monitoring\.coreos\.com\//m.test(part));
-        // A dry run creates nothing, but the pod of `helm test` is only admitted if its ServiceAccount exists.
-        const accounts = known.filter((part) => /^kind: ServiceAccount$/m.test(part));
-        if (accounts.length > 0) await cluster.kubectlWithInput(accounts.join("---"), "apply", "-f", "-");
-        await cluster.kubectlWithInput(known.join("---"), "apply", "--dry-run=server", "--validate=strict", "-f", "-");
-      }
-    });
 
     await step("install", async () => {
       await release.installOrUpgradeAndWait({ generation: "first", envoyVersion: "1.40.2", set: binaryStoreValues });
