@@ -21,7 +21,8 @@ const PAGES = [
 ];
 /** Names of files, and names from Envoy, Helm and other programs, that look like epochd's. */
 const FOREIGN_NAMES: readonly string[] = [
-  ...["--allow-all", "--include-crds", "--skip-crds", "upgrade.crds", "upgrade.disableWait"],
+  ...["--allow-all", "--include-crds", "--skip-crds", "--no-hooks", "upgrade.crds"],
+  ...["app_kubernetes_io_instance", "app_kubernetes_io_name"],
   ...["grpc_stats", "initial_metadata", "internal_address_config", "stats_flush_interval"],
   ...["disk_layer", "package_paths", "proto_descriptor", "session_ticket_keys", "symlink_root"],
   ...["envoy.reloadable_features.use_connection_event_drain", "api.sock", "epochd.previous", "in_net"],
