@@ -19,8 +19,8 @@ const nodeCount = (description: string) =>
 const duration = (description: string) => z.string().max(20).regex(durationPattern).meta({ description });
 
 /**
- * The fields that `epochd fleet` patches in. They have no default, because `helm upgrade --force` removes them, and that
- * must not resume a rollout.
+ * The fields that `epochd fleet` patches in. They have no default, because `helm upgrade --force` removes them, and
+ * that must not resume a rollout.
  */
 export const controlsSchema = z.object({
   paused: z.boolean().describe("start no more nodes; nodes in progress finish"),

@@ -16,7 +16,7 @@ const REFRESH_INTERVAL_MS = 10_000;
 const SECRET_KEYS = ["ca.crt", "tls.crt", "tls.key", "keys", "key"] as const;
 type SecretKey = typeof SECRET_KEYS[number];
 
-/** The Secret with the generated credentials. Any replica creates it when it is missing, and none ever overwrites it. */
+/** The Secret with the generated credentials. Any replica creates it if it is missing, and none overwrites it. */
 export class GeneratedCredentials {
   #current: { readonly ca: string; readonly key: string; readonly readAtMs: number } | undefined;
   #loggedProblem: string | undefined;

@@ -131,7 +131,7 @@ export class FleetReconciler {
     }
   }
 
-  /** Returns the fleet's status and keeps a copy of it. Returns that copy if the EnvoyFleet was deleted and recreated. */
+  /** Returns the fleet's status and keeps a copy of it. Returns that copy if the EnvoyFleet was recreated. */
   async #saveOrRestoreStatus(
     { status }: FleetObject,
     copy: Bootstrap["forNewPods"],
